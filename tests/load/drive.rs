@@ -98,7 +98,11 @@ impl<'a> Run<'a> {
                 Interest::READABLE | Interest::WRITABLE,
             )?;
         }
-        let mut pace = self.options.rate.map(|rate| Pace::new(rate, poll.registry(), PACE)).transpose()?;
+        let mut pace = self
+            .options
+            .rate
+            .map(|rate| Pace::new(rate, self.options.pipeline, poll.registry(), PACE))
+            .transpose()?;
         self.began = Instant::now();
         let end = match self.options.end {
             End::After(time) => nanos(time),

@@ -15,25 +15,27 @@ use rustix::time::{
 /// Requests that would be due within this time of each other are due together: a timer for each would be the load.
 const TICK_NANOS: u64 = 200_000;
 
-/// Requests at even distances. A server that is late gets them all the same, and each counts from when it was due.
+/// Rows of requests at even distances. A server that is late gets them all the same, and each counts from when it was due.
 pub struct Pace {
     nanos_each: f64,
+    /// So many are due together.
+    row: u64,
     sent: u64,
     timer: OwnedFd,
 }
 
 impl Pace {
-    /// So many each second; `token` is what wakes up.
-    pub fn new(rate: u64, registry: &Registry, token: Token) -> std::io::Result<Self> {
+    /// So many each second, in rows of so many; `token` is what wakes up.
+    pub fn new(rate: u64, row: usize, registry: &Registry, token: Token) -> std::io::Result<Self> {
         let timer =
             timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
-        Ok(Self { nanos_each: 1e9 / rate as f64, sent: 0, timer })
+        Ok(Self { nanos_each: 1e9 / rate as f64, row: row as u64, sent: 0, timer })
     }
 
     /// When the next one is due, since the beginning.
     pub fn due(&self) -> u64 {
-        let exact = (self.sent as f64 * self.nanos_each) as u64;
+        let exact = ((self.sent - self.sent % self.row) as f64 * self.nanos_each) as u64;
         if self.nanos_each >= TICK_NANOS as f64 { exact } else { exact.next_multiple_of(TICK_NANOS) }
     }
 

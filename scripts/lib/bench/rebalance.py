@@ -5,24 +5,27 @@ partitions move, against those of the time before. `full` sets no limit for stre
 """
 
 import os
+import select
 import time
 
 from bench import load
-from bench.report import Report, merged, ratio
+from bench.report import Report, median, merged, ratio
 from local import Problem
-from resp import Disconnected, ReplyError
+from resp import Connection
 
 WINDOW_MS = 50
 SPEEDS = {"full": ["--rebalance-bytes-per-second", "0"], "default": []}
 BEFORE_SECONDS = 5.0
 MOVE_SECONDS = 600
+QUIET_SECONDS = 1.0  # without a new map, before the nodes are asked whether all is settled
 
 
 def add_arguments(parser):
+    parser.add_argument("--rounds", type=int, default=5, help="joins at each speed; medians are shown")
     parser.add_argument("--keys", type=int, default=2_000_000)
     parser.add_argument("--size", type=int, default=100, help="bytes of a value")
     parser.add_argument("--workers", type=int, default=1, help="threads of each Korum node that serve")
-    parser.add_argument("--rate", type=int, default=5_000, help="requests per second of the foreground")
+    parser.add_argument("--rate", type=int, default=5_000, help="requests per second of the foreground; 0: as many as it can")
     parser.add_argument("--before", type=float, default=BEFORE_SECONDS, help="seconds of foreground before the node joins")
     parser.add_argument("--speeds", nargs="+", choices=SPEEDS, default=list(SPEEDS))
     parser.add_argument("--concurrent", type=int, help="partitions that a node brings to another at a time, at full speed")
@@ -35,44 +38,43 @@ def run(bench, options):
         extra = list(SPEEDS[speed])
         if speed == "full" and options.concurrent:
             extra += ["--rebalance-concurrent-partitions", str(options.concurrent)]
-        moved = join(bench, options, speed, extra)
-        rows.append([speed, moved["keys"], moved["seconds"], moved["keys"] / moved["seconds"],
-                     moved["bytes"] / moved["seconds"] / (1 << 20), moved["cpu"] / moved["seconds"],
-                     moved["cpu"] / max(1, moved["keys"]) * 1e6, moved["requests"], moved["errors"]])
+        joins = [join(bench, options, extra) for _ in range(options.rounds)]
+        figures = [[one["keys"], one["seconds"], one["keys"] / one["seconds"], one["bytes"] / one["seconds"] / (1 << 20),
+                    one["cpu"] / one["seconds"], one["cpu"] / max(1, one["keys"]) * 1e6, one["requests"]] for one in joins]
+        rows.append([speed, *map(median, zip(*figures)), sum(one["errors"] for one in joins)])
         for name in ("p50", "p99", "p999", "max"):
-            before, during = moved["before"][name], moved["during"][name]
-            latencies.append([f"{speed} {name}", before, during, ratio(during, before), moved["after"][name]])
-        bench.ends.pop()()
-        # The next cluster's journals would wait for the disk behind what this one saved.
-        os.sync()
+            before, during, after = (median(one[when][name] for one in joins) for when in ("before", "during", "after"))
+            latencies.append([f"{speed} {name}", before, during, ratio(during, before), after])
     report.table(f"a fourth node joins three that hold {options.keys:,} keys of {options.size} B in two copies; "
                  f"{options.workers} worker threads each",
                  ["throttle", "keys moved", "seconds", "keys/s", "MiB/s", "cores used", "cpu µs/key", "foreground", "errors"], rows)
-    report.table(f"latency of the foreground, ms ({options.rate:,} requests per second, three GETs to one SET)",
+    pace = f"{options.rate:,} requests per second" if options.rate else "as fast as it is answered"
+    report.table(f"latency of the foreground, ms ({pace}, three GETs to one SET)",
                  ["", "before", "while moving", "ratio", "after"], latencies)
 
 
-def join(bench, options, speed, extra):
+def join(bench, options, extra):
     """One join: what moved, in which time, and what the foreground felt."""
     server = bench.korum(3, threads=options.workers, extra=extra, replication=2)
     cluster = server.cluster
     load.fill(server, options.keys, size=options.size, nodes=server.cluster_ports, slots_of=server.cluster_ports, keys_of="own")
-    foreground = bench.load(nodes=server.ports, test="mixed", keys=options.keys, size=options.size, rate=options.rate,
+    foreground = bench.load(nodes=server.ports, test="mixed", keys=options.keys, size=options.size, rate=options.rate or None,
                             window=WINDOW_MS, connections=30, until_closed=True)
     time.sleep(options.before)
-    used = server.cpu_seconds()
     streamed = totals(cluster)
     node = cluster.new_node()
     threads = ["--threads", str(options.workers)]
     cluster.launch(node, cluster.nodes[:1], [*extra, *threads])
     cluster.wait_answering(node, 20)
-    began, ended = moving(cluster, streamed)
     server.processes.append((node.pid, node.started))
-    cpu = server.cpu_seconds() - used
+    began, ended, cpu = moving(server)
     keys, size = (now - then for now, then in zip(totals(cluster), streamed))
     time.sleep(min(2.0, options.before))
     told = foreground.outcome()
     windows = told["windows"]
+    bench.ends.pop()()
+    # The next cluster's journals would wait for the disk behind what this one saved.
+    os.sync()
     return {
         "keys": keys, "bytes": size, "seconds": ended - began, "cpu": cpu, "requests": told["requests"], "errors": told["errors"],
         "before": merged(between(windows, 0, began - options.before / 5)), "during": merged(between(windows, began, ended)),
@@ -86,20 +88,20 @@ def totals(cluster):
     return sum(one["streamed_keys"] for one in told), sum(one["streamed_bytes"] for one in told)
 
 
-def moving(cluster, streamed):
-    """When partitions began to move, and when all was settled (seconds since the epoch)."""
-    began = None
-    end = time.monotonic() + MOVE_SECONDS
-    while time.monotonic() < end:
-        try:
-            if began is None and totals(cluster) != streamed:
-                began = time.time()
-            if began and cluster.unready() is None:
-                return began, time.time()
-        except (Disconnected, ReplyError, ValueError):
-            pass
-        time.sleep(0.01 if began is None else 0.05)
-    raise Problem(f"the fourth node has not its share after {MOVE_SECONDS} s: {cluster.unready()}")
+def moving(server):
+    """From now to the last change of the map (seconds since the epoch), and the processor time in between.
+
+    It listens for new maps: asking the nodes again and again would hold up more than one request in a hundred."""
+    with Connection(server.ports[0]) as listener:
+        listener.call("SUBSCRIBE", "__korum__:epoch")
+        began, before = time.time(), server.cpu_seconds()
+        ended, used = time.time(), before
+        while time.time() < began + MOVE_SECONDS:
+            if select.select([listener.socket], [], [], QUIET_SECONDS)[0] and listener.socket.recv(1 << 16):
+                ended, used = time.time(), server.cpu_seconds()
+            elif server.cluster.unready() is None:
+                return began, ended, used - before
+    raise Problem(f"the fourth node has not its share after {MOVE_SECONDS} s: {server.cluster.unready()}")
 
 
 def between(windows, begin, end):

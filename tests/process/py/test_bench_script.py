@@ -118,7 +118,7 @@ class Runs(unittest.TestCase):
         self.assertEqual([len(table["rows"]) for table in told["tables"]], [8, 4])
 
     def test_rebalance(self):
-        _, told = self.script("rebalance", "--keys", 2000, "--before", 0.5, "--rate", 500, "--speeds", "full")
+        _, told = self.script("rebalance", "--rounds", 1, "--keys", 2000, "--before", 0.5, "--rate", 500, "--speeds", "full")
         row = dict(zip(told["tables"][0]["columns"], told["tables"][0]["rows"][0]))
         self.assertGreater(row["keys moved"], 500)
         self.assertEqual(row["errors"], 0)
