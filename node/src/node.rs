@@ -417,10 +417,11 @@ impl Node {
         self.changed.notify_waiters();
     }
 
-    /// Waits for such a thing, at most for `wait`.
-    pub async fn changed_within(&self, wait: Duration) {
+    /// Waits for such a thing, at most for `wait`. It counts from this call on, also before that is awaited.
+    pub fn changed_within(&self, wait: Duration) -> impl Future<Output = ()> {
+        let changed = self.changed.notified();
         // Time that runs out is as good a reason to look again.
-        let _ = tokio::time::timeout(wait, self.changed.notified()).await;
+        async move { tokio::time::timeout(wait, changed).await.unwrap_or_default() }
     }
 
     /// Drops content that is no longer wanted, somewhere where it stalls nobody.
@@ -465,6 +466,9 @@ impl Node {
                 primary.catch_up(id, history, keyspace, link.peer, self.config().rebalance.chunk_bytes)
         {
             self.count_sent(&sent);
+            if primary.copies.iter().any(|copy| copy.is_catching_up()) {
+                self.links.note_behind();
+            }
         }
     }
 }

@@ -62,6 +62,37 @@ fn every_reply_comes_in_its_order() {
 }
 
 #[test]
+fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
+    let _alone = alone();
+    let mut cluster = Cluster::start(3);
+    let forms =
+        [("SET # #", -1), ("SET # # EX 1000", 1000), ("set # # px 2000000", 2000), ("SETEX # 3000 #", 3000)];
+    let of_all = |form: &dyn Fn(usize) -> &'static str| -> Vec<_> {
+        (0..800).map(|at| words(&form(at).replace('#', &format!("k{at}")))).collect()
+    };
+
+    // Each key is written in one form, and then in the next.
+    let mut client = cluster.client(0);
+    for round in [3, 0] {
+        let replies = client.pipeline(&of_all(&|at| forms[(at + round) % 4].0)).expect("replies");
+        assert!(replies.iter().all(Reply::is_ok));
+    }
+    let info = client.call("INFO korum").expect("INFO").text();
+    let in_rows = info.lines().find_map(|line| line.strip_prefix("commands_in_rows:")?.parse::<u32>().ok());
+    assert!(in_rows > Some(200), "a third of them is for this node: {in_rows:?}");
+
+    cluster.kill(0);
+    let mut client = cluster.client(1);
+    let [values, times] =
+        ["GET #", "TTL #"].map(|form| client.pipeline(&of_all(&|_| form)).expect("replies"));
+    for (at, (value, time)) in values.iter().zip(times).enumerate() {
+        assert_eq!(value.text(), format!("k{at}"));
+        let given = forms[at % 4].1;
+        assert!(time.integer().is_some_and(|left| (given - 100..=given).contains(&left)), "k{at}: {time:?}");
+    }
+}
+
+#[test]
 fn who_is_gone_takes_nothing_and_who_only_listens_gets_the_answer() {
     let _alone = alone();
     let cluster = Cluster::start(3);

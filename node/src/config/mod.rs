@@ -347,7 +347,7 @@ pub struct Rebalance {
 impl Default for Rebalance {
     fn default() -> Self {
         // Slow enough for clients not to notice it much on small machines; several nodes bring data to one at a time.
-        Self { bytes_per_second: 16 << 20, concurrent_partitions: 128, chunk_bytes: CHUNK_BYTES }
+        Self { bytes_per_second: 16 << 20, concurrent_partitions: 512, chunk_bytes: CHUNK_BYTES }
     }
 }
 

@@ -206,6 +206,7 @@ impl Batch {
     }
 
     /// Opens the next command, whose request stands at `request` in the batch's input.
+    #[inline]
     pub fn open(&mut self, request: Range<usize>, caller: Caller) {
         let start = self.out.mark();
         self.has_async |= !caller.is_strong;
@@ -544,10 +545,8 @@ impl Batch {
             self.parked = Some(Outcome::ServedBefore);
             return true;
         }
-        self.effects.clear();
-        self.effects.set_recording(primary.is_followed());
+        self.effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
         self.effects.set_read_only(is_read_only);
-        self.effects.notices.track(node.clients.tracker.is_wanted());
         self.means.looks.prepare(spec, caller.marks_access);
         let out = match into {
             Into::Out => &mut self.out,

@@ -1,4 +1,4 @@
-//! Rows of `GET key` and `SET key value` with short strings: what caches are asked most.
+//! Rows of `GET` and `SET`, also with a time to live, of short strings: what caches are asked most.
 //!
 //! For: running them with no step that only other commands need. The partitions of a row are held together
 //! (`store::row`), and a command runs at once if nothing but the string itself has to be looked at or changed. The first
@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use korum_protocol::command::{CommandId, lookup};
 use korum_protocol::id::Position;
-use korum_protocol::map::{PartitionId, View};
+use korum_protocol::map::{PartitionId, Row, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{ReplyWriter, Short};
 use smallvec::SmallVec;
@@ -30,10 +30,10 @@ use crate::replication::primary::Admission;
 use crate::store::database::MARK;
 use crate::store::keyspace::{Place, Seen, seconds};
 use crate::store::limit::Room;
-use crate::store::partition::{Partition, Role};
+use crate::store::partition::Role;
 use crate::store::partitions::Held;
 use crate::store::row::AT_ONCE;
-use crate::store::{HashPosition, StringRef, ValueRef};
+use crate::store::{HashPosition, StringRef, ValueRef, near};
 
 /// Short requests that follow each other, each with its place in the batch's input.
 pub type Requests<'a> = SmallVec<[(Range<usize>, Short<'a>); AT_ONCE]>;
@@ -42,15 +42,25 @@ pub type Requests<'a> = SmallVec<[(Range<usize>, Short<'a>); AT_ONCE]>;
 type Places = SmallVec<[(PartitionId, HashPosition); AT_ONCE]>;
 
 /// Where those keys stand that this node serves.
-pub fn places_here(requests: &Requests<'_>, node: &Node, view: &View) -> Places {
-    let mut places = places(requests, node, view);
-    places.retain(|(id, _)| node.store().is_served(*id));
-    places
+pub fn places_here(
+    requests: &Requests<'_>,
+    node: &Node,
+    view: &View,
+) -> impl Iterator<Item = (PartitionId, HashPosition)> {
+    requests.iter().filter_map(|(_, request)| find(request, node, view).ok())
 }
 
-fn places(requests: &Requests<'_>, node: &Node, view: &View) -> Places {
-    let place = |key| (view.partition_of_slot(slot_of(key)), node.store().position(key));
-    requests.iter().map(|(_, request)| place(request.key)).collect()
+/// Where the key of a request stands, or else the partition, which this node does not serve.
+#[inline(always)]
+fn find(request: &Short<'_>, node: &Node, view: &View) -> Result<(PartitionId, HashPosition), PartitionId> {
+    let (store, id) = (node.store(), view.partition_of_slot(slot_of(request.key)));
+    if !store.is_served(id) {
+        near::fetch(view.row(id), size_of::<Row>());
+        return Err(id);
+    }
+    // It comes while the next keys are hashed.
+    store.fetch(id, request.value.is_some());
+    Ok((id, store.position(request.key)))
 }
 
 impl Batch {
@@ -66,34 +76,46 @@ impl Batch {
     /// that is not as simple as it looked; how many those are. Only where [`Self::takes_short_rows`].
     pub fn run_short(&mut self, node: &Node, view: &View, requests: &Requests<'_>, caller: Caller) -> usize {
         debug_assert!(self.takes_short_rows(caller));
-        if requests.is_empty() || !has_room(node, requests) {
+        // Asked once: a map may come in force meanwhile.
+        let (mut found, mut here, mut written) = ([Err(0); AT_ONCE], Places::new(), None);
+        for ((_, request), found) in requests.iter().zip(&mut found) {
+            *found = find(request, node, view);
+            let Ok(place) = *found else { continue };
+            here.push(place);
+            if let Some(value) = request.value {
+                *written.get_or_insert(0) += request.key.len() + value.len();
+                if node.clients.tracker.is_wanted() || node.room_on_copies(place.0) != Room::Enough {
+                    return 0;
+                }
+            }
+        }
+        if requests.is_empty() || written.is_some_and(|bytes| node.room(bytes) != Room::Enough) {
             return 0;
         }
-        let places = places(requests, node, view);
-        // Asked once: a map may come in force meanwhile.
-        let are_here: SmallVec<[bool; AT_ONCE]> =
-            places.iter().map(|(id, _)| node.store().is_served(*id)).collect();
-        let here = places.iter().zip(&are_here).filter(|(_, is_here)| **is_here);
-        let here: Places = here.map(|(place, _)| *place).collect();
-        let are_written = requests.iter().any(|(_, request)| request.value.is_some());
-        let mut row = node.store().hold(&here, are_written);
+        let mut row = node.store().hold(&here, written.is_some());
         let (mut count, mut left) = (0, 0);
-        for (((range, request), &(id, position)), is_here) in requests.iter().zip(&places).zip(are_here) {
-            if !is_here {
-                if caller.port != Port::Client || view.row(id).primary.is_none() {
-                    break;
+        let is_of_another = |id| view.row(id).primary.is_some_and(|primary| primary != node.id());
+        for ((range, request), found) in requests.iter().zip(&found) {
+            let (id, position) = match *found {
+                // Roles are ahead of the batch's map, by which an earlier command may have been left to another node.
+                Ok((id, _)) if self.has_tasks() && is_of_another(id) => break,
+                Ok(place) => place,
+                Err(id) if caller.port == Port::Client && is_of_another(id) => {
+                    self.open(range.clone(), caller);
+                    self.called(request.command, None);
+                    let spec = lookup(request.name().as_bytes()).expect("every node knows them");
+                    self.postpone(spec, id, TaskRequest::Whole, false);
+                    left += 1;
+                    continue;
                 }
-                self.open(range.clone(), caller);
-                self.leave(request, id);
-                left += 1;
-                continue;
-            }
+                Err(_) => break,
+            };
             let place = Place { key: request.key, position };
             let Some(partition) = row.partition(count) else { break };
             self.open(range.clone(), caller);
             let is_done = match request.value {
                 None => self.get(partition, id, place, caller),
-                Some(value) => self.set(node, partition, id, place, value),
+                Some(value) => self.set(node, partition, id, place, value, request),
             };
             if !is_done {
                 self.commands.pop();
@@ -113,14 +135,6 @@ impl Batch {
             node.discard(self.effects.take_garbage());
         }
         count + left
-    }
-
-    /// The command opened last is for another node.
-    fn leave(&mut self, request: &Short<'_>, partition: PartitionId) {
-        let name: &[u8] = if request.value.is_some() { b"set" } else { b"get" };
-        let spec = lookup(name).expect("every node knows them");
-        self.called(spec.id, None);
-        self.postpone(spec, partition, TaskRequest::Whole, false);
     }
 
     /// How many have run in rows.
@@ -165,7 +179,7 @@ impl Batch {
         true
     }
 
-    /// `SET key value`, the same. Only where no copy and no client has to be told.
+    /// A write of `value`, the same. Only where no client has to be told.
     #[inline]
     fn set(
         &mut self,
@@ -174,30 +188,40 @@ impl Batch {
         id: PartitionId,
         place: Place<'_>,
         value: &[u8],
+        request: &Short<'_>,
     ) -> bool {
         let partition = &mut **held;
-        let Role::Primary(primary) = &partition.role else { return false };
-        let is_alone =
-            !primary.is_followed() && primary.waiting.is_empty() && !node.clients.tracker.is_wanted();
-        if !is_alone
+        let Role::Primary(primary) = &mut partition.role else { return false };
+        let is_unheeded = primary.waiting.is_empty() && !node.clients.tracker.is_wanted();
+        if !is_unheeded
             || primary.admits(true) != Admission::Ready
             || !is_stored_as_named(partition.keyspace.databases.room(0), place)
         {
             return false;
         }
-        let era = primary.era;
-        let memory = |it: &Partition| it.keyspace.table_bytes() + it.history.memory_bytes();
-        let before = memory(partition);
-        partition.keyspace.tick(seconds(self.means.now_ms));
-        partition.keyspace.put(place, ValueRef::string(value), None, self.effects.garbage_mut());
-        partition.keyspace.keep_parts(|_| false);
-        partition.history.step(Some(place.position));
-        let position = Position { era, sequence: partition.history.sequence() };
-        if memory(partition) != before {
+        let (keyspace, history) = (&mut partition.keyspace, &mut partition.history);
+        let value = ValueRef::string(value);
+        let deadline_ms = request.ttl_ms.map(|ttl_ms| self.means.now_ms + ttl_ms.get());
+        let before = keyspace.table_bytes() + history.memory_bytes();
+        keyspace.tick(seconds(self.means.now_ms));
+        keyspace.put(place, value, deadline_ms, self.effects.garbage_mut());
+        if primary.is_followed() {
+            self.effects.begin(true, false);
+            self.effects.set(place, value, deadline_ms);
+            primary.replicate(id, history, keyspace, &self.effects);
+            if self.last().caller.is_strong {
+                primary.settlement(&mut self.waits);
+            }
+        } else {
+            keyspace.keep_parts(|_| false);
+            history.step(Some(place.position));
+        }
+        let position = Position { era: primary.era, sequence: history.sequence() };
+        if keyspace.table_bytes() + history.memory_bytes() != before {
             held.count();
         }
         self.out.extend_from_slice(b"+OK\r\n");
-        self.note(CommandId::Set, id, position, true);
+        self.note(request.command, id, position, true);
         true
     }
 
@@ -213,12 +237,4 @@ impl Batch {
 #[inline]
 fn is_stored_as_named(room: u8, place: Place<'_>) -> bool {
     room == 0 && place.key.first().is_some_and(|&first| first != MARK)
-}
-
-/// Is there room for all that the requests write? To be called without any lock.
-fn has_room(node: &Node, requests: &Requests<'_>) -> bool {
-    let written =
-        |(_, request): &(Range<usize>, Short<'_>)| request.value.map(|it| request.key.len() + it.len());
-    let bytes: usize = requests.iter().filter_map(written).sum();
-    bytes == 0 || node.room(bytes) == Room::Enough
 }

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use bytes::BytesMut;
-use korum_protocol::command::{CommandId, CommandSpec};
+use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
@@ -58,7 +58,7 @@ pub(super) fn split(
             let here = next.filter(|(id, _)| node.store().is_served(**id));
             let wanted: SmallVec<[_; AT_ONCE]> =
                 here.map(|(id, at)| (*id, node.store().position(&args[at]))).collect();
-            node.store().warm(&wanted);
+            node.store().warm(&wanted, spec.flags.contains(Flags::WRITE));
         }
         let ranges = [0, first, first + width - 1].map(|at| args.ranges()[at].clone());
         let part = args.pick(&ranges[..=width]);

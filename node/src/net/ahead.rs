@@ -28,13 +28,13 @@ const SHORT_ARGUMENTS: usize = 64;
 /// Fewer requests than these are not worth a look at what they will touch.
 pub(super) const WORTH_IT: usize = 4;
 
-/// The short requests that stand at `start`, at most so many, and up to the first write unless it `takes_writes`: a row
-/// that is worth it, or all that has come. None if it is neither.
-pub(super) fn short_requests(input: &[u8], start: usize, most: usize, takes_writes: bool) -> Requests<'_> {
-    let (mut requests, mut at) = (Requests::new(), start);
+/// Makes `requests` the short ones that stand at `start`, at most so many: a row that is worth it, or all that has come.
+/// None if it is neither. (Returning them would copy the room of a whole row.)
+pub(super) fn short_requests<'a>(input: &'a [u8], start: usize, most: usize, requests: &mut Requests<'a>) {
+    let mut at = start;
+    requests.clear();
     while requests.len() < most.min(AT_ONCE)
         && let Some(request) = Short::read(&input[at..])
-        && (takes_writes || request.value.is_none())
     {
         requests.push((at..at + request.consumed, request));
         at += request.consumed;
@@ -42,7 +42,6 @@ pub(super) fn short_requests(input: &[u8], start: usize, most: usize, takes_writ
     if requests.len() < WORTH_IT && at < input.len() {
         requests.clear();
     }
-    requests
 }
 
 /// What stands next in the input buffer.
@@ -158,7 +157,8 @@ impl Ahead {
             return;
         }
         let wanted: SmallVec<[_; AT_ONCE]> = self.keys(input, view, node).collect();
-        node.store().warm(&wanted);
+        let is_write = |head: &Head| head.spec.is_some_and(|spec| spec.flags.contains(Flags::WRITE));
+        node.store().warm(&wanted, self.heads.iter().any(is_write));
     }
 
     /// Takes what is next. Not to be called when there is nothing.
@@ -228,14 +228,16 @@ mod tests {
     }
 
     #[test]
-    fn a_short_row_ends_before_the_first_write_where_writes_are_not_taken() {
+    fn a_short_row_ends_before_another_command_and_is_none_if_it_is_not_worth_it() {
         let (get, set) = ("*2\r\n$3\r\nGET\r\n$1\r\na\r\n", "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n");
-        let count = |reads: usize, takes_writes| {
-            let input = [get.repeat(reads), set.into(), get.repeat(8)].concat();
-            short_requests(input.as_bytes(), 0, AT_ONCE, takes_writes).len()
+        let count = |reads: usize, between: &str| {
+            let input = [get.repeat(reads), between.into(), get.repeat(8)].concat();
+            let mut requests = Requests::new();
+            short_requests(input.as_bytes(), 0, AT_ONCE, &mut requests);
+            requests.len()
         };
-        assert_eq!([count(0, true), count(5, true)], [9, 14]);
-        assert_eq!([count(0, false), count(WORTH_IT - 1, false), count(5, false)], [0, 0, 5]);
+        assert_eq!([count(0, set), count(5, set)], [9, 14]);
+        assert_eq!([0, WORTH_IT - 1, 5].map(|reads| count(reads, "PING\r\n")), [0, 0, 5]);
     }
 
     #[test]

@@ -151,7 +151,9 @@ impl Connection {
     pub(super) async fn make_room(&mut self) -> usize {
         let (wanted, spare) = (self.parser.wanted(), self.input.capacity() - self.input.len());
         if wanted <= READ_BYTES {
-            if spare < READ_BYTES / 8 {
+            // From the front again, which is still in the processor's caches.
+            let is_rewound = self.input.is_empty() && self.input.try_reclaim(spare.max(READ_BYTES / 8) + 1);
+            if !is_rewound && spare < READ_BYTES / 8 {
                 self.grow(READ_BYTES).await;
             }
             return READ_BYTES_MAX;

@@ -21,6 +21,7 @@ const KEYS_MAX: usize = 16 * AT_ONCE;
 pub struct Rounds(Box<[Mutex<Round>]>);
 
 #[derive(Default)]
+#[repr(align(128))] // no line of a cache is shared with that of another thread
 struct Round {
     /// Connections that have read and not run.
     members: u32,
@@ -75,7 +76,7 @@ impl Round {
     /// The first that goes on does what is to be done for all.
     fn begin(&mut self, store: &Store) {
         if std::mem::take(&mut self.members) > 1 {
-            self.keys.chunks(AT_ONCE).for_each(|row| store.warm(row));
+            self.keys.chunks(AT_ONCE).for_each(|row| store.warm(row, false));
         }
         self.keys.clear();
     }

@@ -1,14 +1,14 @@
 //! Carries moves out: every partition of which this node is primary gets the copies it should have.
 //!
-//! For: one loop that looks at all of this node's partitions whenever something changed, and does the
+//! For: one loop that looks at the partitions under way whenever something changed, and does the
 //! next step of each: start a copy, send a chunk, propose the cutover. It keeps no plan: what to do
 //! next follows from the map and from how far each copy is, so nothing is ever left to resume.
-//! Not here: which copies are missing (`plan`), what a copy goes through (`replication::primary`).
+//! Not here: which copies are missing (`plan`), the pace of chunks (`streams`), what a copy goes through (`replication::primary`).
 //!
 //! A cutover that ends this node's primacy freezes the partition first: its requests wait until the
 //! outcome is in this node's map.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,34 +18,33 @@ use tokio::task::JoinHandle;
 
 use super::plan::{self, Task};
 use super::silence::{Seen, Silences};
-use super::throttle::Throttle;
-use super::window::Window;
+use super::streams::Streams;
 use crate::env::Tick;
 use crate::node::Node;
 use crate::replication::copies::PeerCopy;
-use crate::replication::history::History;
-use crate::replication::primary::{Offer, Offered, Primary, Settlement, Waits};
+use crate::replication::link::Link;
+use crate::replication::primary::{Offer, Offered, Settlement, Waits};
 use crate::replication::transition::LinkBook;
-use crate::store::{Keyspace, Partition, Role};
+use crate::store::{Partition, Role};
 use korum_raft::ProposeError;
 
-/// Longest pause between two looks, well below `silence::OWN_SILENCE`; changes wake the loop at once.
+/// Longest pause between two looks, well below `silence::OWN_SILENCE`; changes wake the loop at once. A look
+/// is at all partitions if none was for so long.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// The same, while a peer owes acknowledgements: each partition that is written then waits for a look.
-const LOOK_AT_SUSPECTS: Duration = Duration::from_millis(20);
-/// While partitions are brought to others, all are looked at this often, and in between only those.
-const LOOK_AT_ALL: Duration = Duration::from_millis(20);
-/// Bytes of chunks that one look reads before other tasks of its thread get their turn: less than a millisecond of work.
-const SLICE_BYTES: usize = 128 << 10;
-/// Shortest pause between two looks.
+/// The same, while copies are under way, or a peer owes acknowledgements: each partition that is written then waits for
+/// a look.
+const LOOK_AT_BUSY: Duration = Duration::from_millis(20);
+/// Shortest pause between two slices of chunks.
 const PAUSE: Duration = Duration::from_millis(1);
 /// The pause is so many times as long as the look before it: reading takes a fourth of one processor, and less
 /// on a busy machine, where a look takes longer. Clients go first.
 const PAUSE_FACTOR: u32 = 3;
 /// Cutovers of one proposal: as many partitions are frozen together, for one commit.
-const CUTOVERS_MAX: usize = 64;
+const CUTOVERS_MAX: usize = 256;
 /// Pause after a proposal, unless enough is ready for a full one: every map wakes all nodes, and their disks.
 const CUTOVER_PAUSE: Duration = Duration::from_millis(250);
+/// The same, while streams make more ready.
+const CUTOVER_PAUSE_STREAMING: Duration = Duration::from_secs(1);
 /// How long a proposal may take.
 const PROPOSE_WAIT: Duration = Duration::from_secs(3);
 /// How long the last writes before a freeze may take to be acknowledged.
@@ -54,187 +53,199 @@ const FREEZE_WAIT: Duration = Duration::from_secs(1);
 /// The loop's own memory: what cannot be read off the partitions.
 struct Rebalancer {
     node: Arc<Node>,
-    throttle: Throttle,
-    window: Window,
+    streams: Streams,
     /// What the map of this epoch asks for.
     planned: Epoch,
-    missing: HashMap<PartitionId, Vec<Task>>,
+    missing: BTreeMap<PartitionId, Vec<Task>>,
     cutover: Option<JoinHandle<()>>,
     /// When the last one was seen under way.
     cutover_at: Tick,
     drop: Option<JoinHandle<()>>,
     silences: Silences,
-    /// Partitions of which a copy is under way, at the last look; none: the next look is at all.
-    busy: Vec<PartitionId>,
-    /// How many they were when all partitions were looked at, and when that was.
-    seen_busy: usize,
+    /// Partitions of which a copy is under way, at the last look.
+    busy: BTreeSet<PartitionId>,
+    /// When all partitions were looked at, and in which membership epoch.
     looked_at_all: Tick,
+    membership_epoch: Epoch,
 }
 
 /// What one look found.
 #[derive(Default)]
 struct Found {
-    has_more_chunks: bool,
+    /// A partition with something to do could not be looked at.
+    has_missed: bool,
     /// Partitions of which a copy is under way.
-    busy: Vec<PartitionId>,
-    chunk_bytes: usize,
-    /// No other partition may begin.
-    is_full: bool,
+    busy: BTreeSet<PartitionId>,
+    /// Copies that wait for a repair or a chunk.
+    waiting: Vec<(PartitionId, Arc<Link>)>,
+    /// The same, where clients wait for them: they go first.
+    awaited: Vec<(PartitionId, Arc<Link>)>,
     /// Partitions that are being brought to each node.
-    under_way: HashMap<NodeId, usize>,
+    under_way: BTreeMap<NodeId, usize>,
+    /// Cutovers that were proposed and have no outcome: their partitions may be frozen.
+    open: Vec<Task>,
     ready: Vec<Task>,
     lagging: Vec<Move>,
 }
 
 /// Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
-    let throttle = Throttle::new(node.config().rebalance.bytes_per_second, node.clock().now());
     let mut rebalancer = Rebalancer {
-        node,
-        throttle,
-        window: Window::default(),
+        streams: Streams::new(&node),
+        node: Arc::clone(&node),
         planned: Epoch(0),
-        missing: HashMap::new(),
+        missing: BTreeMap::new(),
         cutover: None,
         cutover_at: Tick::default(),
         drop: None,
         silences: Silences::default(),
-        busy: Vec::new(),
-        seen_busy: 0,
+        busy: BTreeSet::new(),
         looked_at_all: Tick::default(),
+        membership_epoch: Epoch(0),
     };
     loop {
-        let began = rebalancer.node.clock().now();
-        let has_more = rebalancer.look();
-        if has_more {
-            let worked = rebalancer.node.clock().now().since(began);
-            let pause = (worked * PAUSE_FACTOR).max(rebalancer.throttle.wait().min(LOOK_AT_ALL));
-            tokio::time::sleep(pause.clamp(PAUSE, LOOK_AGAIN)).await;
+        let began = node.clock().now();
+        // What changes during the look is not missed.
+        let changed = node.changed_within(LOOK_AGAIN);
+        if rebalancer.look(began) {
+            rebalancer.stream(began).await;
+        } else if !rebalancer.busy.is_empty() || rebalancer.silences.has_suspects(node.clock().now()) {
+            let _ = tokio::time::timeout(LOOK_AT_BUSY, changed).await;
         } else {
-            let has_suspects = rebalancer.silences.has_suspects(rebalancer.node.clock().now());
-            let wait = if has_suspects { LOOK_AT_SUSPECTS } else { LOOK_AGAIN };
-            rebalancer.node.changed_within(wait).await;
-            rebalancer.busy.clear();
+            changed.await;
         }
     }
 }
 
 impl Rebalancer {
-    /// One look at the partitions of which this node is primary. True if there is more to stream now.
-    fn look(&mut self) -> bool {
-        let now = self.node.clock().now();
+    /// One look at the partitions of which this node is primary. True if there is more to do soon.
+    fn look(&mut self, now: Tick) -> bool {
         let is_leased = self.node.is_leased();
         self.silences.begin_look(now, is_leased);
         if !is_leased {
             return false;
         }
         let view = self.node.view();
-        self.throttle.limit(self.node.config().rebalance.bytes_per_second);
-        self.throttle.refill(now);
-        self.window.forget_broken();
-        // With half of them done, others may begin.
-        let is_for_all = self.planned != view.map.epoch
-            || now.since(self.looked_at_all) >= LOOK_AT_ALL
-            || self.busy.is_empty()
-            || self.busy.len() <= self.seen_busy / 2;
-        let missing = self.plan(&view);
+        self.plan(&view);
         let stalled = self.stalled_peers(&view, now);
+        let is_for_all = self.node.links().take_behind()
+            || !stalled.is_empty()
+            || self.membership_epoch != view.map.membership_epoch
+            || now.since(self.looked_at_all) >= LOOK_AGAIN;
         let mut found = Found::default();
         if is_for_all {
-            self.looked_at_all = now;
-            self.count_under_way(&view, &missing, &mut found);
-            (0..self.node.store().len() as PartitionId).for_each(|id| {
-                self.look_at(id, &view, tasks_of(&missing, id), &stalled, &mut found);
-            });
-            self.seen_busy = found.busy.len();
+            (self.looked_at_all, self.membership_epoch) = (now, view.map.membership_epoch);
+            (0..self.node.store().len() as PartitionId)
+                .for_each(|id| self.look_at(id, &view, &stalled, &mut found));
         } else {
-            found.is_full = true;
-            for id in std::mem::take(&mut self.busy) {
-                self.look_at(id, &view, tasks_of(&missing, id), &stalled, &mut found);
-            }
+            self.busy.iter().for_each(|&id| self.look_at(id, &view, &stalled, &mut found));
         }
+        self.begin_copies(&mut found);
         self.busy = found.busy;
-        self.missing = missing;
+        self.streams.replace(found.awaited.into_iter().chain(found.waiting).collect());
         self.drop_lagging(found.lagging);
-        let has_cutovers = self.cut_over(&view, found.ready);
-        found.has_more_chunks || has_cutovers
+        let has_proposed = self.cut_over(&view, found.open, found.ready);
+        found.has_missed || has_proposed || !self.streams.is_empty()
     }
 
-    /// How many partitions are being brought to each node.
-    fn count_under_way(&self, view: &View, missing: &HashMap<PartitionId, Vec<Task>>, found: &mut Found) {
-        for (id, tasks) in missing {
-            let Some(partition) = self.node.store().try_lock(*id) else {
-                // Rather too many than too few.
-                tasks.iter().for_each(|task| *found.under_way.entry(task.target).or_default() += 1);
-                continue;
-            };
-            let primary = partition.as_primary().filter(|primary| primary.era == view.row(*id).era);
-            let copies = primary.map(|primary| &primary.copies[..]).unwrap_or_default();
-            for task in tasks.iter().filter(|task| copies.iter().any(|copy| copy.node == task.target)) {
-                *found.under_way.entry(task.target).or_default() += 1;
+    /// Sends slices of chunks, each with a pause behind it, until it is time for the look after that at `looked`.
+    async fn stream(&mut self, looked: Tick) {
+        let mut began = looked;
+        loop {
+            self.streams.send_slice(&self.node);
+            let worked = self.node.clock().now().since(began);
+            let pause = (worked * PAUSE_FACTOR).max(self.streams.wait().min(LOOK_AT_BUSY));
+            tokio::time::sleep(pause.clamp(PAUSE, LOOK_AGAIN)).await;
+            began = self.node.clock().now();
+            if self.streams.is_empty() || began.since(looked) >= LOOK_AT_BUSY {
+                return;
             }
         }
     }
 
-    /// What is to be done, by partition: taken from the last look if the map has stayed. To be put back.
-    fn plan(&mut self, view: &View) -> HashMap<PartitionId, Vec<Task>> {
-        let mut missing = std::mem::take(&mut self.missing);
+    /// Finds what is to be done, unless the map has stayed.
+    fn plan(&mut self, view: &View) {
         if self.planned != view.map.epoch {
             self.planned = view.map.epoch;
-            missing.clear();
+            self.missing.clear();
             for task in plan::tasks(view, self.node.id()) {
-                missing.entry(task.partition).or_default().push(task);
+                if task.already_holds {
+                    self.busy.insert(task.partition);
+                }
+                self.missing.entry(task.partition).or_default().push(task);
             }
         }
-        missing
     }
 
-    fn look_at(
-        &mut self,
-        id: PartitionId,
-        view: &View,
-        tasks: &[Task],
-        stalled: &[NodeId],
-        found: &mut Found,
-    ) {
-        if view.row(id).primary != Some(self.node.id()) {
-            return;
-        }
-        let Some(mut guard) = self.node.store().try_lock(id) else {
-            // Waiting for a slow script would hold up this thread, and with it whoever wants to end the script.
-            found.has_more_chunks |= !tasks.is_empty();
-            found.busy.push(id);
-            return;
-        };
-        let partition = &mut *guard;
-        let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else { return };
-        if primary.era != view.row(id).era {
-            return;
-        }
-        for task in tasks {
-            let limit = self.node.config().rebalance.concurrent_partitions as usize;
-            let known = primary.copies.iter().any(|copy| copy.node == task.target);
+    /// Begins missing copies, as far as their nodes have fewer under way than they may.
+    fn begin_copies(&self, found: &mut Found) {
+        let limit = self.node.config().rebalance.concurrent_partitions as usize;
+        for task in self.missing.values().flatten() {
             let under_way = found.under_way.entry(task.target).or_default();
-            let is_linked = || self.node.links().link(task.target, task.incarnation).is_some();
-            if !known && !found.is_full && *under_way < limit && is_linked() {
-                primary.copies.push(PeerCopy::new(task.target, task.incarnation, false));
+            if *under_way >= limit {
+                continue;
+            }
+            let Some(link) = self.node.links().link(task.target, task.incarnation) else { continue };
+            let Some(mut held) = self.node.store().try_lock(task.partition) else {
+                found.has_missed = true;
+                continue;
+            };
+            held.spare_the_count();
+            let Partition { role: Role::Primary(primary), history, .. } = &mut *held else { continue };
+            if primary.era == task.era && primary.copies.iter().all(|copy| copy.node != task.target) {
+                let copy = primary.copies.push_mut(PeerCopy::new(task.target, task.incarnation, false));
+                copy.connect(task.partition, task.era, history, &link);
+                found.busy.insert(task.partition);
                 *under_way += 1;
             }
         }
+    }
+
+    fn look_at(&self, id: PartitionId, view: &View, stalled: &[NodeId], found: &mut Found) {
+        if !self.node.store().is_served(id) {
+            return;
+        }
+        let tasks = self.missing.get(&id).map_or(&[][..], Vec::as_slice);
+        let Some(mut held) = self.node.store().try_lock(id) else {
+            // Waiting for a slow script would hold up this thread, and with it whoever wants to end the script.
+            found.has_missed |= !tasks.is_empty();
+            found.busy.insert(id);
+            // Rather too many than too few.
+            tasks.iter().for_each(|task| *found.under_way.entry(task.target).or_default() += 1);
+            return;
+        };
+        held.spare_the_count();
+        let Partition { role: Role::Primary(primary), history, .. } = &mut *held else { return };
         let era = primary.era;
-        for copy in primary.copies.iter_mut() {
-            if copy.link().is_some_and(|link| link.is_broken()) {
-                copy.unlink();
+        if era != view.row(id).era {
+            // Its map is about to come in force.
+            found.busy.insert(id);
+            return;
+        }
+        // Asked first, since `iter_mut` makes readers look at the copies again.
+        let is_cut_off = |copy: &PeerCopy| copy.link().is_none_or(|link| link.is_broken());
+        if primary.copies.iter().any(is_cut_off) {
+            for copy in primary.copies.iter_mut().filter(|copy| is_cut_off(copy)) {
+                match self.node.links().link(copy.node, copy.incarnation) {
+                    Some(link) => copy.connect(id, era, history, &link),
+                    None => copy.unlink(),
+                }
             }
-            if copy.link().is_none()
-                && let Some(link) = self.node.links().link(copy.node, copy.incarnation)
-            {
-                copy.connect(id, era, history, &link);
+        }
+        for copy in primary.copies.iter() {
+            if let Some(link) = copy.link().filter(|_| copy.is_catching_up()) {
+                let queue = if copy.is_required { &mut found.awaited } else { &mut found.waiting };
+                queue.push((id, Arc::clone(link)));
+                found.busy.insert(id);
             }
-            if let Some(task) = tasks.iter().find(|task| task.target == copy.node)
-                && (copy.is_complete() || task.already_holds || copy.proposed == Some(task.membership_epoch))
-            {
-                found.ready.push(*task);
+            if let Some(task) = tasks.iter().find(|task| task.target == copy.node) {
+                *found.under_way.entry(task.target).or_default() += 1;
+                found.busy.insert(id);
+                if copy.proposed == Some(task.membership_epoch) {
+                    found.open.push(*task);
+                } else if copy.is_complete() || task.already_holds {
+                    found.ready.push(*task);
+                }
             }
             if copy.is_required
                 && copy.proposed.is_none()
@@ -247,40 +258,6 @@ impl Rebalancer {
                     node: copy.node,
                     incarnation: copy.incarnation,
                 });
-            }
-        }
-        let is_brought = |task: &Task| primary.copies.iter().any(|copy| copy.node == task.target);
-        if tasks.iter().any(is_brought) || primary.copies.iter().any(PeerCopy::is_catching_up) {
-            found.busy.push(id);
-        }
-        self.catch_up(id, primary, history, keyspace, found);
-    }
-
-    /// Sends a repair or a chunk to each copy that is not in step and has room for it.
-    fn catch_up(
-        &self,
-        id: PartitionId,
-        primary: &mut Primary,
-        history: &History,
-        keyspace: &mut Keyspace,
-        found: &mut Found,
-    ) {
-        let waiting = primary.copies.iter().filter(|copy| copy.is_catching_up());
-        let nodes: Vec<NodeId> = waiting.map(|copy| copy.node).collect();
-        let chunk_bytes = self.node.config().rebalance.chunk_bytes;
-        for node in nodes {
-            found.has_more_chunks = true;
-            let link = primary.copies.iter().find(|copy| copy.node == node).and_then(PeerCopy::link).cloned();
-            if let Some(link) = link
-                && found.chunk_bytes < SLICE_BYTES
-                && self.throttle.has_room()
-                && self.window.has_room(&link)
-                && let Some(sent) = primary.catch_up(id, history, keyspace, node, chunk_bytes)
-            {
-                found.chunk_bytes += sent.bytes;
-                self.throttle.take(sent.bytes);
-                self.window.add(&link, sent.place, sent.bytes);
-                self.node.count_sent(&sent);
             }
         }
     }
@@ -323,8 +300,10 @@ impl Rebalancer {
         }));
     }
 
-    /// Proposes the next cutovers, unless some are under way. True if there were any.
-    fn cut_over(&mut self, view: &View, mut ready: Vec<Task>) -> bool {
+    /// Proposes the next cutovers, unless some are under way or were a moment ago. True if it did.
+    fn cut_over(&mut self, view: &View, open: Vec<Task>, ready: Vec<Task>) -> bool {
+        let may_wait = open.is_empty() && !self.streams.is_empty();
+        let mut ready = [open, ready].concat();
         if ready.is_empty() {
             return false;
         }
@@ -333,8 +312,9 @@ impl Rebalancer {
             self.cutover_at = now;
             return false;
         }
-        if ready.len() < CUTOVERS_MAX && now.since(self.cutover_at) < CUTOVER_PAUSE {
-            return true;
+        let pause = if may_wait { CUTOVER_PAUSE_STREAMING } else { CUTOVER_PAUSE };
+        if ready.len() < CUTOVERS_MAX && now.since(self.cutover_at) < pause {
+            return false;
         }
         self.cutover_at = now;
         ready.truncate(CUTOVERS_MAX);
@@ -345,10 +325,6 @@ impl Rebalancer {
         }));
         true
     }
-}
-
-fn tasks_of(missing: &HashMap<PartitionId, Vec<Task>>, id: PartitionId) -> &[Task] {
-    missing.get(&id).map_or(&[], Vec::as_slice)
 }
 
 /// One batch of cutovers, from freeze to outcome. Until the outcome is known, both the obligation to

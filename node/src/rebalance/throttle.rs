@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::env::Tick;
 
 /// Time whose worth of bytes may be sent at once: as long as an empty bucket delays the next look at most
-/// (`execute::LOOK_AT_ALL`).
+/// (`execute::LOOK_AT_BUSY`).
 const BURST: Duration = Duration::from_millis(20);
 
 /// A bucket of bytes.

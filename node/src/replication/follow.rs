@@ -17,18 +17,22 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use korum_protocol::id::{Epoch, NodeId};
+use korum_protocol::map::{Row, View};
 use korum_protocol::peer::piece::PIECE_BYTES;
+use smallvec::SmallVec;
 use tokio::time::MissedTickBehavior;
 
 use super::aside::Aside;
-use super::message::{self, Acknowledged, Answer, Compared, HEADER_BYTES, SHORTAGE_SINCE};
+use super::effect::Effect;
+use super::message::{self, Acknowledged, Answer, Body, Compared, HEADER_BYTES, Message, SHORTAGE_SINCE};
 use super::replica;
 use super::session::{ANSWER, LARGE_MESSAGES, MESSAGES};
 use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError};
 use crate::node::Node;
-use crate::store::{Garbage, Source};
+use crate::store::row::AT_ONCE;
+use crate::store::{Garbage, Source, Store, near};
 
 /// How long a replica waits for its map to reach a frame's epoch: several elections.
 const MAP_WAIT: Duration = Duration::from_secs(3);
@@ -38,6 +42,8 @@ pub const SIGN_OF_LIFE: Duration = Duration::from_millis(200);
 const STILL_SHORT: Duration = Duration::from_millis(10);
 /// Frames of writes in the large lane that are applied as those of the small one, bytes: twice what is sent together.
 const SHORT_BYTES: usize = 32 << 10;
+/// Longest effects that are read once more for their first key, bytes: beside longer ones finding it costs little.
+const WARMED_BYTES_MAX: usize = 4 << 10;
 /// Bytes applied before other tasks of the thread get their turn: a fraction of a millisecond of work.
 const APPLY_BYTES: usize = 64 << 10;
 
@@ -219,6 +225,23 @@ fn is_short_write(body: &[u8]) -> bool {
     body.len() <= SHORT_BYTES && matches!(first, Some(Ok(first)) if !first.is_streamed())
 }
 
+/// Brings nearer what a row of short writes at the front of `messages` will touch; returns the bytes behind them.
+fn warm(store: &Store, view: &View, mut messages: &[u8]) -> usize {
+    let mut wanted = SmallVec::<[_; AT_ONCE]>::new();
+    while wanted.len() < AT_ONCE
+        && let Ok(Message { partition, body: Body::Effects { mut bytes, .. }, .. }) =
+            message::decode(&mut messages)
+        && u32::from(partition) < view.map.partitions
+        && bytes.len() <= WARMED_BYTES_MAX
+        && let Some(key) = Effect::decode(&mut bytes).ok().and_then(|effect| effect.key())
+    {
+        near::fetch(view.row(partition), size_of::<Row>());
+        wanted.push((partition, store.position(key)));
+    }
+    store.warm(&wanted, true);
+    messages.len()
+}
+
 async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes) -> Result<Applied, String> {
     let mut input = &body[..];
     let mut compared = Vec::new();
@@ -230,8 +253,12 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
     let mut view = node.view();
     let mut left_before_pause = APPLY_BYTES;
     let mut garbage = Garbage::default();
+    let mut cold_bytes = input.len();
     while !input.is_empty() {
         let before = input.len();
+        if before <= cold_bytes {
+            cold_bytes = warm(node.store(), &view, input);
+        }
         let message = message::decode(&mut input).map_err(|error| error.to_string())?;
         if u32::from(message.partition) >= view.map.partitions {
             return Err("no such partition".into());

@@ -134,6 +134,12 @@ impl History {
         self.backlog.iter().copied()
     }
 
+    /// The end of the backlog, behind which the next effect is remembered.
+    #[must_use]
+    pub fn last_step(&self) -> Option<&HashPosition> {
+        self.backlog.back()
+    }
+
     /// The content is again that of a copy that had this path and this backlog.
     pub fn resume(&mut self, path: &[Position], backlog: &[HashPosition]) {
         self.replace(path);

@@ -33,6 +33,8 @@ pub const OUTBOX_BYTES_MAX: usize = 32 << 20;
 const FRAME_BYTES: usize = 1 << 20;
 /// The same, for small messages of the large lane.
 const SHARED_FRAME_BYTES: usize = 16 << 10;
+/// Room that is kept from one frame to the next, bytes: some hundred short writes.
+const SPARE_BYTES_MAX: usize = 64 << 10;
 /// A message of so many bytes goes to the large lane, bytes: such a one is cut.
 const LARGE_BYTES: usize = PIECE_BYTES;
 
@@ -104,6 +106,8 @@ pub struct Link {
 struct Outbox {
     /// What becomes one frame each, with the position of its last message.
     small: VecDeque<(u64, Rope)>,
+    /// Room for the next one.
+    spare: Rope,
     small_bytes: usize,
     small_last: u64,
     large: VecDeque<LargeFrame>,
@@ -181,6 +185,8 @@ impl Link {
         // Before the lock is taken, for which workers wait: the system may take milliseconds to give so much memory.
         let frame = is_large.then(|| written(message));
         let mut outbox = lock(&self.outbox);
+        // The writer does not rest while a small frame waits, and was told of that one.
+        let is_told = !outbox.small.is_empty();
         let place = match frame {
             Some(frame) => outbox.append_frame(message.partition, frame, self.is_broken()),
             None if self.follows_large(&mut outbox, message.partition) => {
@@ -190,7 +196,9 @@ impl Link {
         };
         self.note_pending(&outbox);
         drop(outbox);
-        self.appended.notify_one();
+        if !is_told {
+            self.appended.notify_one();
+        }
         place
     }
 
@@ -215,7 +223,7 @@ impl Link {
         self.large.pending.store(outbox.large_bytes as u64, Ordering::Relaxed);
     }
 
-    /// Waits until something was appended since the last call. One task only takes.
+    /// Waits until something was appended since [`Self::try_take`] last found nothing. One task only takes.
     pub async fn appended(&self) {
         self.appended.notified().await;
     }
@@ -228,6 +236,14 @@ impl Link {
         self.note_pending(&outbox);
         self.small.taken.store(last, Ordering::Release);
         Some((last, frame))
+    }
+
+    /// A small frame was written: its room serves another one, unless it is much.
+    pub fn give_back(&self, mut frame: Rope) {
+        if frame.capacity() <= SPARE_BYTES_MAX {
+            frame.clear();
+            lock(&self.outbox).spare = frame;
+        }
     }
 
     /// As [`Self::try_take`], from the large lane: nothing before what it must not overtake was taken.
@@ -420,7 +436,7 @@ impl Outbox {
             return place;
         }
         if self.small.back().is_none_or(|(_, frame)| frame.len() >= FRAME_BYTES) {
-            self.small.push_back((place.position, Rope::new()));
+            self.small.push_back((place.position, std::mem::take(&mut self.spare)));
         }
         let (last, frame) = self.small.back_mut().expect("one was just added if there was none");
         let before = frame.len();

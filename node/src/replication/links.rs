@@ -4,7 +4,7 @@
 //! Not here: the connections themselves (`session`).
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use korum_protocol::id::{Incarnation, NodeId};
@@ -19,6 +19,8 @@ use crate::store::{Partition, Role};
 pub struct Links {
     by_peer: RwLock<HashMap<NodeId, Arc<Link>>>,
     opened: AtomicU64,
+    /// See [`Self::note_behind`].
+    has_behind: AtomicBool,
 }
 
 impl LinkBook for Links {
@@ -38,6 +40,16 @@ impl Links {
     /// The number of the next link.
     pub fn next_number(&self) -> u64 {
         self.opened.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    /// A copy that answers wait for has turned out to need more than was sent at once.
+    pub fn note_behind(&self) {
+        self.has_behind.store(true, Ordering::Release);
+    }
+
+    /// Whether that was noted since the last call.
+    pub fn take_behind(&self) -> bool {
+        self.has_behind.swap(false, Ordering::AcqRel)
     }
 
     /// A connection is there: asks the peer about every partition whose copy it has or shall have.

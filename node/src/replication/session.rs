@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::rope::Rope;
 use rand::RngExt;
@@ -79,10 +79,18 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
         let small = link.try_take();
         let is_idle = small.is_none();
         if let Some((last, messages)) = small {
-            let pieces = frame_body(node, last, messages);
-            let slices: SmallVec<[&[u8]; 4]> = pieces.iter().map(|piece| &piece[..]).collect();
-            writer.write_parts(MESSAGES, &slices).await.map_err(text)?;
-            let count = pieces.iter().map(Bytes::len).sum();
+            let count = HEADER_BYTES + messages.len();
+            if messages.is_flat() {
+                writer
+                    .write_parts(MESSAGES, &[&header(node, last), messages.copied()])
+                    .await
+                    .map_err(text)?;
+                link.give_back(messages);
+            } else {
+                let pieces = frame_body(node, last, messages);
+                let slices: SmallVec<[&[u8]; 4]> = pieces.iter().map(|piece| &piece[..]).collect();
+                writer.write_parts(MESSAGES, &slices).await.map_err(text)?;
+            }
             link.note_written(written, count);
             node.stats.of(worker_number()).add(Counter::ReplicationBytesOut, count as u64);
             written.position = last;
@@ -108,13 +116,18 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
     }
 }
 
-fn frame_body(node: &Node, last: u64, mut messages: Rope) -> VecDeque<Bytes> {
-    let mut header = BytesMut::with_capacity(HEADER_BYTES);
+fn header(node: &Node, last: u64) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    let mut room = &mut header[..];
     // Read after the messages were taken: not older than any map that made this node say them.
-    header.put_u64(node.speaking_epoch().0);
-    header.put_u64(last);
+    room.put_u64(node.speaking_epoch().0);
+    room.put_u64(last);
+    header
+}
+
+fn frame_body(node: &Node, last: u64, mut messages: Rope) -> VecDeque<Bytes> {
     let mut pieces = messages.take_pieces();
-    pieces.push_front(header.freeze());
+    pieces.push_front(Bytes::copy_from_slice(&header(node, last)));
     pieces
 }
 

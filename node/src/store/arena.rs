@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use super::allocator::fitting;
 use super::gather::Mover;
+use super::near;
 
 /// Bytes of a chunk: the allocator has nine of that length in a page of 64 KiB, but only seven of 8 KiB.
 const CHUNK_BYTES: usize = 7 << 10;
@@ -78,6 +79,21 @@ impl Arena {
     #[inline]
     pub(super) fn at_mut(&mut self, offset: usize) -> &mut [u8] {
         &mut self.chunk_mut(offset >> CHUNK_BITS)[offset & IN_CHUNK..]
+    }
+
+    /// Asks for where the chunks are, if there are several.
+    #[inline]
+    pub(super) fn fetch_chunks(&self) {
+        if let Some(last) = self.more.last() {
+            near::fetch_line(self.more.as_ptr());
+            near::fetch_line(last);
+        }
+    }
+
+    /// Where the next entry begins, if it has room there; for asking for it.
+    #[inline]
+    pub(super) fn end(&self) -> *const u8 {
+        self.chunk(self.more.len()).as_ptr().wrapping_add(self.last as usize)
     }
 
     fn add_chunk(&mut self, len: usize) {

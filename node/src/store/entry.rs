@@ -10,12 +10,14 @@
 //! so a key of 16 bytes with a value of 64 takes 87 bytes, and a deadline 6 more. A value that is neither a short string
 //! nor a small collection is elsewhere, and its number stands in its place.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::collection::Collection;
 use super::garbage::LARGE_VALUE_BYTES;
 use super::hash::Hash;
-use super::inline::Inline;
+use super::inline::{BYTES, Inline};
 use super::value::{StringValue, Value, ValueRef};
 use super::wide::{Far, Wide, WideValues};
 
@@ -52,14 +54,19 @@ struct Layout {
     end: usize,
 }
 
-#[inline]
+#[inline(always)]
 fn layout(entry: &[u8]) -> Layout {
     let flags = entry[0];
-    if flags & (DEADLINE | LONG_KEY | LONG_VALUE) == 0 {
-        let value = LENGTHS + 2 + usize::from(entry[LENGTHS]);
-        return Layout { key: LENGTHS + 2, value, end: value + usize::from(entry[LENGTHS + 1]) };
+    if flags & (LONG_KEY | LONG_VALUE) == 0 {
+        let key = LENGTHS + 2 + usize::from(flags & DEADLINE != 0) * DEADLINE_BYTES;
+        let value = key + usize::from(entry[LENGTHS]);
+        return Layout { key, value, end: value + usize::from(entry[LENGTHS + 1]) };
     }
-    let mut at = LENGTHS;
+    any_layout(entry)
+}
+
+fn any_layout(entry: &[u8]) -> Layout {
+    let (flags, mut at) = (entry[0], LENGTHS);
     let mut length = |is_long: bool| {
         let low = usize::from(entry[at]);
         at += 1;
@@ -161,7 +168,7 @@ impl<'a> EntryRef<'a> {
 
     /// The key.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn key(self) -> &'a [u8] {
         if let Some(far) = self.far() {
             return &far.key;
@@ -178,6 +185,14 @@ impl<'a> EntryRef<'a> {
         }
         let at = layout(self.bytes);
         Inline::read(self.kind(), &self.bytes[at.value..at.end]).value()
+    }
+
+    /// Where in the entry its value is, if that is a string as it was set, lies there, and has not ended.
+    #[inline(always)]
+    pub(super) fn living_string(self, now_ms: u64) -> Option<Range<usize>> {
+        let at = layout(self.bytes);
+        (self.kind() == BYTES && self.deadline_ms().is_none_or(|deadline| now_ms <= deadline))
+            .then_some(at.value..at.end)
     }
 
     /// An owned copy of the value; a long string that was set as a whole is shared, not copied.
@@ -202,7 +217,7 @@ impl<'a> EntryRef<'a> {
 
     /// When it ends, Unix ms.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn deadline_ms(self) -> Option<u64> {
         if let Some(far) = self.far() {
             return far.deadline_ms;
@@ -324,6 +339,13 @@ pub(super) enum Content<'a> {
     Wide(Value),
 }
 
+/// About what an entry takes in an arena, bytes; `None`: a value that is taken to be kept elsewhere.
+pub(super) fn likely_len(key: &[u8], value: Option<ValueRef<'_>>, deadline_ms: Option<u64>) -> usize {
+    let value_len = value.and_then(|value| short(key, value, deadline_ms)).map_or(NUMBER_BYTES, Inline::len);
+    let key_len = if key.len() > KEY_BYTES_MAX { 0 } else { key.len() };
+    head_len(key_len, value_len, deadline_ms.is_some()) + key_len + value_len
+}
+
 /// An entry that is to be written.
 pub(super) struct Draft<'a> {
     pub(super) key: &'a [u8],
@@ -342,6 +364,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Copies `value`, straight to its place if it is short.
+    #[inline(always)]
     pub(super) fn of(key: &'a [u8], value: ValueRef<'a>, deadline_ms: Option<u64>, access: u32) -> Self {
         let content = match short(key, value, deadline_ms) {
             Some(short) => Content::Packed(short),
@@ -460,6 +483,7 @@ impl<'a> Draft<'a> {
 
     /// Overwrites an entry of the same key where the new content has room in the old place; what was there is
     /// returned if it was kept elsewhere. Else nothing is done, and it is given back.
+    #[inline(always)]
     pub(super) fn overwrite(self, entry: &mut [u8], wide: &mut WideValues) -> Result<Option<Value>, Self> {
         let kind = entry[0] >> KIND_SHIFT;
         if kind == KIND_FAR || self.is_far() || !has_room_for(entry, self.deadline_ms) {
@@ -485,6 +509,7 @@ impl<'a> Draft<'a> {
 }
 
 /// The value, if an entry with it fits into the packed form.
+#[inline(always)]
 fn short<'a>(key: &[u8], value: ValueRef<'a>, deadline_ms: Option<u64>) -> Option<Inline<'a>> {
     let short = Inline::of(value)?;
     let value_len = short.len();

@@ -68,10 +68,8 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects) -> Swept {
     if !is_due || !node.is_leased() || primary.admits(true) != Admission::Ready {
         return Swept::NOTHING;
     }
-    effects.clear();
-    effects.set_recording(primary.is_followed());
+    effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
     effects.notices.want(node.live.notify_classes());
-    effects.notices.track(node.clients.tracker.is_wanted());
     let swept = keyspace.sweep(now_ms, KEYS_AT_ONCE, effects);
     if effects.count() > 0 {
         primary.replicate(id, history, keyspace, effects);

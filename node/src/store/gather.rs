@@ -16,23 +16,28 @@ use std::time::Duration;
 use ahash::RandomState;
 use bytes::Bytes;
 use hashbrown::HashTable;
-use korum_protocol::map::PartitionId;
+use korum_protocol::map::{PartitionId, Row};
 
 use super::allocator::{self, SHORT_BYTES_MAX, fitting};
 use super::limit::again::Again;
 use super::position::HashPosition;
 use super::value::{StringValue, Value};
 use super::xstream::StreamId;
+use crate::admin::status::is_moving;
 use crate::node::Node;
 
 /// Allocations looked at under one lock: some hundred microseconds.
 const LOOKS: usize = 4096;
+/// The same while memory is not short: about as long as a request takes, which may wait for the processor meanwhile.
+const LOOKS_AT_LEISURE: usize = 512;
 /// Bytes that are copied in about the time of a look.
 const LOOK_BYTES: usize = 512;
-/// Pause behind each lock, in which others have the processor, while not much is wasted.
+/// Pause behind each lock, in which others have the processor, unless memory is short and much is wasted.
 const PAUSE: Duration = Duration::from_millis(1);
 /// That much is much, in 1/1024 of the data.
 const WASTE_MUCH: u64 = 96;
+/// So much may be wasted until moves have ended: more than a node of three frees for a fourth.
+const WASTE_WHILE_MOVING: u64 = 512;
 /// If it has changed by less since the last round, that was in vain.
 const WASTE_STEP: u64 = 16;
 
@@ -225,11 +230,20 @@ pub async fn run(node: Arc<Node>) {
     loop {
         node.limit.wasteful().await;
         let (waste, began) = (node.limit.waste(), node.clock().now());
-        if again.is_due(began, waste, WASTE_STEP, took) {
+        // Partitions that leave make new gaps, and their streams need the thread.
+        let is_early = !node.is_half_full() && waste <= WASTE_WHILE_MOVING && has_moves(&node);
+        if !is_early && again.is_due(began, waste, WASTE_STEP, took) {
             round(&node).await;
             took = PAUSE.max(node.clock().now().since(began));
         }
     }
+}
+
+/// Is a partition on its way from this node, or to it?
+fn has_moves(node: &Node) -> bool {
+    let view = node.view_guard();
+    let is_mine = |row: &Row| row.holders.contains(&node.id()) || row.replica_set.contains(&node.id());
+    view.exceptions().any(|(_, row)| is_mine(row) && is_moving(&view, row))
 }
 
 /// Goes through everything twice, to count and to move.
@@ -240,8 +254,9 @@ async fn round(node: &Node) {
         for id in 0..node.store().len() {
             let mut cursor = Cursor::START;
             while !step(node, id as PartitionId, &mut cursor, &mut mover) {
-                mover.left = LOOKS;
-                if node.limit.waste() > WASTE_MUCH {
+                let is_short = node.is_half_full();
+                mover.left = if is_short { LOOKS } else { LOOKS_AT_LEISURE };
+                if is_short && node.limit.waste() > WASTE_MUCH {
                     tokio::task::yield_now().await;
                 } else {
                     tokio::time::sleep(PAUSE).await;

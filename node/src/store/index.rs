@@ -156,13 +156,15 @@ impl Index {
     }
 
     /// The place of the reference with this hash that is the wanted one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(&self, hash: u64, mut is_it: impl FnMut(Reference) -> bool) -> Option<usize> {
         let (mut at, tag) = self.home(hash);
         for _ in 0..self.groups.len() {
             let group = &self.groups[at];
-            if let Some(slot) = group.slots(tag).find(|&slot| is_it(group.references[slot])) {
-                return Some(at << SLOT_BITS | slot);
+            for slot in group.slots(tag) {
+                if is_it(group.references[slot]) {
+                    return Some(at << SLOT_BITS | slot);
+                }
             }
             if group.passed == 0 {
                 break;

@@ -56,6 +56,7 @@ fn integer(bytes: &[u8]) -> i64 {
 
 impl<'a> Inline<'a> {
     /// A value, if it is nothing but a string or a few items.
+    #[inline(always)]
     pub(super) fn of(value: ValueRef<'a>) -> Option<Self> {
         let packed = |shape, items: PackedRef<'a>| {
             Some(Self::Shaped(shape, u8::try_from(items.len()).ok()?, items.bytes()))

@@ -55,14 +55,12 @@ impl<'k> Place<'k> {
     }
 }
 
-/// What every command reads of a keyspace, from its beginning on, bytes.
-pub(super) const KEYSPACE_READ_BYTES: usize = offset_of!(Keyspace, table.depth) + size_of::<u32>();
-/// What is read and changed where a string is set.
+/// What is read and changed of a keyspace where a string is set, from its beginning on, bytes.
 pub(super) const KEYSPACE_WRITTEN_BYTES: usize = offset_of!(Keyspace, leaving) + size_of::<Vec<Leaving>>();
 
 /// All entries of a partition. Pure data: time comes in as an argument.
 ///
-/// What every command looks at stands first, next to the partition's role.
+/// What every command looks at stands first.
 #[derive(Debug)]
 #[repr(C)]
 pub struct Keyspace {
@@ -289,6 +287,7 @@ impl Keyspace {
         Draft::with(place.key, value, deadline_ms, access, |draft| self.write(place, draft, garbage));
     }
 
+    #[inline(always)]
     fn write(&mut self, place: Place<'_>, mut draft: Draft<'_>, garbage: &mut Garbage) {
         let (room, new) = (database::split(place.key).0, draft.deadline_ms);
         let Some(slot) = self.table.find(place.position, place.key) else {

@@ -192,6 +192,14 @@ impl Node {
         self.limit.used(self.store().counted_bytes(), self.live.maxmemory())
     }
 
+    /// Is more than half of the limit taken, by what is used or wasted?
+    #[must_use]
+    pub fn is_half_full(&self) -> bool {
+        let (limit, wasted) =
+            (self.live.maxmemory(), self.store().counted_bytes() / 1024 * self.limit.waste());
+        limit > 0 && self.used_memory() + wasted > limit / 2
+    }
+
     /// What would be too much with `more` bytes of data, if anything.
     fn excess(&self, more: usize) -> Option<Excess> {
         let limit = self.live.maxmemory();

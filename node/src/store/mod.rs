@@ -10,7 +10,7 @@ pub mod partition;
 pub mod keyspace;
 pub mod table;
 pub mod row;
-mod near;
+pub mod near;
 pub mod database;
 pub mod counts;
 mod segment;

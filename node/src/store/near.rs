@@ -8,20 +8,25 @@
 pub(super) const LINE_BYTES: usize = 64;
 
 /// Asks for so many bytes from `first` on, wherever that leads: no byte is read, so any address will do.
+#[inline(always)]
+pub fn fetch<T: ?Sized>(first: *const T, bytes: usize) {
+    // No branch depends on where in its line it begins, which no processor could guess.
+    let first = first.cast::<u8>();
+    (0..bytes.div_ceil(LINE_BYTES)).for_each(|line| fetch_line(first.wrapping_add(line * LINE_BYTES)));
+    fetch_line(first.wrapping_add(bytes.saturating_sub(1)));
+}
+
+/// Asks for the line in which something begins.
 #[cfg(target_arch = "x86_64")]
 #[inline(always)]
 #[expect(unsafe_code, reason = "the instruction has no safe face")]
-pub(super) fn fetch<T: ?Sized>(first: *const T, bytes: usize) {
+pub(super) fn fetch_line<T: ?Sized>(at: *const T) {
     use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-    let first = first.cast::<i8>();
-    let in_line = first.addr() % LINE_BYTES;
-    for at in (0..in_line + bytes).step_by(LINE_BYTES) {
-        // SAFETY: a hint; it reads nothing, and an address that is not mapped is passed over.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(first.wrapping_add(at)) };
-    }
+    // SAFETY: a hint; it reads nothing, and an address that is not mapped is passed over.
+    unsafe { _mm_prefetch::<_MM_HINT_T0>(at.cast()) };
 }
 
 /// Asks for nothing.
 #[cfg(not(target_arch = "x86_64"))]
 #[inline(always)]
-pub(super) fn fetch<T: ?Sized>(_: *const T, _: usize) {}
+pub(super) fn fetch_line<T: ?Sized>(_: *const T) {}

@@ -6,23 +6,25 @@
 use korum_protocol::id::{Epoch, NodeId};
 
 use super::keyspace::Keyspace;
+use super::near;
 use crate::replication::history::History;
 use crate::replication::primary::Primary;
 
-/// Everything under one partition's lock. What every command reads stands first, in few lines of a cache.
+/// Everything under one partition's lock. What every command reads stands in two lines of a cache: at the front of
+/// the role, and at that of the keyspace.
 #[repr(C)]
 pub struct Partition {
     /// What this node is to the partition.
     pub role: Role,
     /// How this copy came about.
     pub history: History,
-    /// The entries.
-    pub keyspace: Keyspace,
     /// How much memory of it the store has counted, bytes.
     pub(super) counted_bytes: usize,
     /// The newest era that this node's maps have shown. What a primary of an older one says is outdated,
     /// whatever map the receiving task looked at.
     pub newest_era: Epoch,
+    /// The entries.
+    pub keyspace: Keyspace,
 }
 
 /// What a node is to a partition. The map decides, except that a primary may make a node a target.
@@ -70,6 +72,18 @@ impl Partition {
     /// The same, to change it.
     pub fn as_primary_mut(&mut self) -> Option<&mut Primary> {
         self.role.primary_mut()
+    }
+
+    /// Asks for what a write goes on to: the other copies, and the end of the backlog.
+    #[inline]
+    pub(super) fn fetch_for_effects(&self) {
+        if let Some(copies) = self.as_primary().map(|primary| &primary.copies[..]).filter(|it| !it.is_empty())
+        {
+            near::fetch(copies, size_of_val(copies));
+        }
+        if let Some(last) = self.history.last_step() {
+            near::fetch(last, 2 * size_of_val(last));
+        }
     }
 
     /// From whom this copy takes messages of `era`, if from anyone.

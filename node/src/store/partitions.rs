@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
 use korum_protocol::map::PartitionId;
 
-use super::keyspace::{KEYSPACE_READ_BYTES, KEYSPACE_WRITTEN_BYTES, Keyspace};
+use super::keyspace::{KEYSPACE_WRITTEN_BYTES, Keyspace};
 use super::near;
 use super::partition::{Partition, Role};
 use super::position::HashPosition;
@@ -19,6 +19,9 @@ use crate::replication::history::History;
 /// A partition and its lock, from the beginning of a cache's line on.
 #[repr(align(64))]
 struct Locked(Mutex<Partition>);
+
+/// Where the keyspace stands in that, behind the lock's own bytes.
+const KEYSPACE_AT: usize = align_of::<Partition>() + offset_of!(Partition, keyspace);
 
 /// The partitions, by number.
 pub struct Store {
@@ -160,6 +163,7 @@ impl Store {
     }
 
     /// The same, if nobody has it: for what can be done later, when a slow command has it.
+    #[inline]
     pub fn try_lock(&self, id: PartitionId) -> Option<Held<'_>> {
         match self.partitions[usize::from(id)].0.try_lock() {
             Ok(partition) => Some(self.held(partition)),
@@ -170,16 +174,19 @@ impl Store {
 
     /// Asks for what commands read of a partition, and for what they change of it if that `is_written`.
     #[inline]
-    pub(super) fn fetch(&self, id: PartitionId, is_written: bool) {
+    pub fn fetch(&self, id: PartitionId, is_written: bool) {
         let first = (&raw const self.partitions[usize::from(id)]).cast::<u8>();
-        // The lock takes a word.
-        let keyspace = size_of::<usize>() + offset_of!(Partition, keyspace);
         if is_written {
-            near::fetch(first, keyspace + KEYSPACE_WRITTEN_BYTES);
+            near::fetch(first, KEYSPACE_AT + KEYSPACE_WRITTEN_BYTES);
         } else {
-            near::fetch(first, near::LINE_BYTES);
-            near::fetch(first.wrapping_add(keyspace), KEYSPACE_READ_BYTES);
+            near::fetch_line(first);
+            near::fetch_line(first.wrapping_add(KEYSPACE_AT));
         }
+    }
+
+    /// Asks for all of a partition: counting its memory looks everywhere.
+    pub(super) fn fetch_whole(&self, id: PartitionId) {
+        near::fetch(&raw const self.partitions[usize::from(id)], size_of::<Locked>());
     }
 
     /// Is there any key, expired or not?
@@ -238,6 +245,15 @@ fn effects_each(backlog_bytes: usize, partitions: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_arch = "x86_64")]
+    fn what_finds_a_key_is_in_the_line_that_is_asked_for() {
+        let store = Store::new(1, 7, 0);
+        let held = store.lock(0);
+        assert_eq!((&raw const held.keyspace).addr() - store.partitions.as_ptr().addr(), KEYSPACE_AT);
+        assert_eq!(KEYSPACE_AT % near::LINE_BYTES + offset_of!(Keyspace, table.depth), near::LINE_BYTES);
+    }
 
     #[test]
     fn each_partition_is_served_or_not_for_itself() {

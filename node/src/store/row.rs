@@ -11,7 +11,6 @@
 use korum_protocol::map::PartitionId;
 use smallvec::SmallVec;
 
-use super::near::fetch;
 use super::partitions::{Held, Store};
 use super::position::HashPosition;
 
@@ -24,43 +23,46 @@ pub struct Row<'a>(SmallVec<[(PartitionId, Option<Held<'a>>); AT_ONCE]>);
 
 impl Store {
     /// Holds the partitions of these places as far as nobody else does, with what leads to the places on its way. No
-    /// change of their memory is counted unless [`Held::count`] says so.
+    /// change of their memory is counted unless [`Held::count`] says so. They were asked for already ([`Self::fetch`]).
     #[must_use]
     pub fn hold(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) -> Row<'_> {
-        if wanted.len() > 1 {
-            wanted.iter().for_each(|&(id, _)| self.fetch(id, are_written));
-        }
-        let hold = |&(id, position): &(PartitionId, HashPosition)| {
+        let mut row = Row(SmallVec::new());
+        for &(id, _) in wanted {
             let mut held = self.try_lock(id);
-            if let Some(partition) = &mut held {
-                partition.spare_the_count();
-                partition.keyspace.table.fetch_segment(position, are_written);
-            }
-            (id, held)
-        };
-        let row = Row(wanted.iter().map(hold).collect());
-        if wanted.len() > 1 {
-            let tables = || {
-                let held = row.0.iter().map(|(_, held)| held.as_ref().map(|it| &it.keyspace.table));
-                wanted.iter().zip(held).filter_map(|((_, position), table)| Some((table?, *position)))
-            };
-            tables().for_each(|(table, position)| table.fetch_index(position));
-            let entries = tables().filter_map(|(table, position)| table.likely_entry(position));
-            entries.for_each(|entry| fetch(entry, ENTRY_BYTES));
+            held.iter_mut().for_each(Held::spare_the_count);
+            row.0.push((id, held));
+        }
+        if wanted.len() > 1 || are_written {
+            row.fetch(wanted, are_written);
         }
         row
     }
 
-    /// Brings nearer what leads to these places.
-    pub fn warm(&self, wanted: &[(PartitionId, HashPosition)]) {
-        drop(self.hold(wanted, false));
+    /// Brings nearer what leads to these places, for commands that take their locks themselves.
+    pub fn warm(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) {
+        wanted
+            .iter()
+            .for_each(|&(id, _)| if are_written { self.fetch_whole(id) } else { self.fetch(id, false) });
+        drop(self.hold(wanted, are_written));
     }
 }
 
-/// What is asked for of an entry, bytes: a key of 16 bytes with a value of 64 takes 87.
-const ENTRY_BYTES: usize = 88;
-
 impl<'a> Row<'a> {
+    /// Asks for the segments of all, then for their indexes, then for their entries.
+    fn fetch(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) {
+        let mut segments = [None; AT_ONCE];
+        for (((_, held), (_, position)), found) in self.0.iter().zip(wanted).zip(&mut segments) {
+            let Some(partition) = held else { continue };
+            if are_written {
+                partition.fetch_for_effects();
+            }
+            let segment = partition.keyspace.table.fetch_segment(*position, are_written);
+            *found = segment.map(|segment| (segment, position.table_hash()));
+        }
+        segments.iter().flatten().for_each(|(segment, hash)| segment.fetch_index(*hash));
+        segments.iter().flatten().for_each(|(segment, hash)| segment.fetch_entry(*hash, are_written));
+    }
+
     /// The partition of a command, by its place in the row; `None` if somebody else holds it.
     #[inline]
     pub fn partition(&mut self, at: usize) -> Option<&mut Held<'a>> {

@@ -51,11 +51,10 @@ impl Keyspace {
     /// The entries of the segment of `from`, from there on, by position.
     pub(super) fn sorted(&self, from: HashPosition) -> Vec<(HashPosition, EntryRef<'_>)> {
         let Some((_, segment)) = self.table.segment(from) else { return Vec::new() };
-        let mut found: Vec<_> = segment
-            .iter()
-            .map(|entry| (self.hash_position(entry.key()), entry))
-            .filter(|(position, _)| *position >= from)
-            .collect();
+        segment.fetch_entries();
+        let mut found = Vec::with_capacity(segment.len());
+        let all = segment.iter().map(|entry| (self.hash_position(entry.key()), entry));
+        found.extend(all.filter(|(position, _)| *position >= from));
         found.sort_unstable_by(|(a, x), (b, y)| a.cmp(b).then_with(|| x.key().cmp(y.key())));
         found
     }

@@ -20,7 +20,7 @@ use super::index::{COUNTER_MAX, Index, REFERENCES_MAX, Reference};
 use super::keyspace::{Seen, seconds};
 use super::near;
 use super::position::HashPosition;
-use super::value::{Value, ValueRef};
+use super::value::{StringRef, Value, ValueRef};
 use super::wide::WideValues;
 
 /// Most entries of a segment.
@@ -39,6 +39,8 @@ const PACKED_ARENA_MAX: usize = 1 << 29;
 /// Longest string that is read as a short one, bytes: up to sixteen are copied while the locks of a whole row (`row`) are
 /// held, and others wait for any of them.
 pub(super) const SHORT_STRING_MAX: usize = 1 << 10;
+/// What is asked for of an entry, bytes: a key of 16 bytes with a value of 64 takes 87.
+const FETCHED_BYTES: usize = 88;
 /// So many dead bytes are not worth moving anything.
 const DEAD_BYTES_MIN: usize = 256;
 /// After an eviction, this part of what entries take is.
@@ -72,6 +74,23 @@ impl Segment {
             arena: Arena::default(),
             wide: WideValues::default(),
         }
+    }
+
+    /// Gives an empty one room for so many entries of so many bytes together.
+    pub(super) fn reserve(&mut self, entries: usize, bytes: usize) {
+        debug_assert!(self.index.is_empty());
+        self.index = Index::with_room(entries.min(SEGMENT_ENTRIES_MAX));
+        self.arena = Arena::with_room(bytes.min(SEGMENT_BYTES_MAX));
+    }
+
+    /// Are values kept beside the arena? Only such ones are large.
+    pub(super) fn has_wide(&self) -> bool {
+        self.wide.len() > 0
+    }
+
+    /// Asks for all entries: where one begins is known only when the one before it was read.
+    pub(super) fn fetch_entries(&self) {
+        self.index.iter().for_each(|reference| near::fetch_line(self.arena.at(reference.offset())));
     }
 
     pub(super) fn len(&self) -> usize {
@@ -145,11 +164,12 @@ impl Segment {
         self.living().map(|(_, entry)| entry)
     }
 
-    /// Asks for the line of the index in which this hash is.
+    /// Asks for the line of the index in which this hash is, and for where the chunks are.
     #[inline]
     pub(super) fn fetch_index(&self, hash: u64) {
         if !self.index.is_empty() {
-            near::fetch(self.index.first_line(hash), near::LINE_BYTES);
+            near::fetch_line(self.index.first_line(hash));
+            self.arena.fetch_chunks();
         }
     }
 
@@ -158,14 +178,17 @@ impl Segment {
         self.index.iter_hash(hash).map(|reference| self.at(reference.offset()))
     }
 
-    /// Where the entry with this hash begins, most likely; it is not looked at.
+    /// Asks for the entry that most likely has this hash; without one, for the place of a new one if that `is_written`.
     #[inline]
-    pub(super) fn likely_entry(&self, hash: u64) -> Option<*const u8> {
-        let place = self.index.find(hash, |_| true)?;
-        Some(self.arena.at(self.reference(place).offset()).as_ptr())
+    pub(super) fn fetch_entry(&self, hash: u64, is_written: bool) {
+        match self.index.find(hash, |_| true) {
+            Some(place) => near::fetch(self.arena.at(self.reference(place).offset()), FETCHED_BYTES),
+            None if is_written => near::fetch(self.arena.end(), FETCHED_BYTES),
+            None => {}
+        }
     }
 
-    /// The same, with their places in the arena.
+    /// All entries, with their places in the arena.
     pub(super) fn living(&self) -> impl Iterator<Item = (Range<usize>, EntryRef<'_>)> {
         let mut at = 0;
         std::iter::from_fn(move || {
@@ -186,6 +209,12 @@ impl Segment {
         let Some(place) = self.find(hash, key) else { return Seen::Nothing };
         let offset = self.reference(place).offset();
         let entry = self.at(offset);
+        if let Some(string) = entry.living_string(now_ms) {
+            self.count_use(place);
+            let entry = self.arena.at_mut(offset);
+            entry::touch(entry, seconds(now_ms));
+            return Seen::String(StringRef::Bytes(&entry[string]));
+        }
         let is_short = matches!(entry.value(), ValueRef::String(string) if string.len() <= SHORT_STRING_MAX);
         if !is_short || entry.is_expired(now_ms) {
             return Seen::Other;
@@ -220,9 +249,11 @@ impl Segment {
     fn append(&mut self, draft: Draft<'_>) -> usize {
         self.note_due(draft.first_due());
         let draft = if self.arena.used() > PACKED_ARENA_MAX { draft.widened() } else { draft };
-        let (offset, place) = self.arena.push(draft.packed_len());
+        let ((offset, place), is_main) = (self.arena.push(draft.packed_len()), draft.is_main);
         draft.write(place, &mut self.wide);
-        self.main += self.main_bytes_of(offset);
+        if is_main {
+            self.main += self.main_bytes_of(offset);
+        }
         offset
     }
 
@@ -235,10 +266,14 @@ impl Segment {
     /// Writes an entry whose key is not there.
     pub(super) fn insert(&mut self, seed: u64, hash: u64, draft: Draft<'_>) {
         let offset = self.append(draft);
+        if self.index.len() == self.index.room() {
+            self.fetch_entries();
+        }
         self.index.insert(hash, Reference::new(offset, 0), hashes(seed, &self.arena, &self.wide));
     }
 
     /// Overwrites an entry in its place, if there is room; see [`Draft::overwrite`].
+    #[inline(always)]
     pub(super) fn overwrite<'a>(
         &mut self,
         bucket: usize,
@@ -442,8 +477,7 @@ impl Segment {
         }
         let mut halves = [0, 1].map(|side| {
             let mut half = Self::new(depth);
-            half.index = Index::with_room(lens[side]);
-            half.arena = Arena::with_room(bytes[side]);
+            half.reserve(lens[side], bytes[side]);
             half
         });
         for (offset, position) in all {

@@ -7,7 +7,7 @@
 use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
-use super::entry::EntryRef;
+use super::entry::{EntryRef, likely_len};
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
 use super::keyspace::{Keyspace, Place};
 use super::parts::{PartsId, is_parted};
@@ -42,6 +42,8 @@ impl Keyspace {
         let parted = self.first_parted(from, budget_bytes).filter(|parted| *parted > from);
         let until = parted.map_or(until, |parted| until.min(parted));
         let start = out.mark();
+        let likely = self.table.segment(from).map_or(0, |(_, segment)| segment.living_bytes());
+        out.copied_mut().reserve(likely.min(budget_bytes));
         self.read_entries(from, until, budget_bytes, |entry| {
             write(entry, out);
             out.len_since(start)
@@ -50,7 +52,7 @@ impl Keyspace {
 
     /// The first large collection of the segment of `from`, there or behind.
     fn first_parted(&self, from: HashPosition, chunk_bytes: usize) -> Option<HashPosition> {
-        let (_, segment) = self.table.segment(from)?;
+        let (_, segment) = self.table.segment(from).filter(|(_, segment)| segment.has_wide())?;
         let parted = segment.iter().filter(|entry| is_parted(*entry, chunk_bytes));
         parted.map(|entry| self.hash_position(entry.key())).filter(|position| *position >= from).min()
     }
@@ -114,6 +116,9 @@ impl Keyspace {
     /// Lets the large values of the segment of `from` be shared; returns where the segment ends.
     fn share_large(&mut self, from: HashPosition) -> HashPosition {
         let Some((range, segment)) = self.table.segment(from) else { return HashPosition::END };
+        if !segment.has_wide() {
+            return range.until;
+        }
         let large: Vec<Box<[u8]>> = segment
             .iter()
             .filter(|entry| entry.heap_bytes() >= LARGE_VALUE_BYTES && entry.to_shared().is_none())
@@ -172,7 +177,7 @@ impl Keyspace {
         source: &Source,
         garbage: &mut Garbage,
     ) -> Result<(), EffectError> {
-        let kept = self.keys_of(entries, |position| range.contains(position))?;
+        let (kept, bytes) = self.keys_of(entries, |position| range.contains(position))?;
         if !services.iter().all(|service| range.contains(service.place)) {
             return Err(EffectError::NotOfChunk);
         }
@@ -195,6 +200,7 @@ impl Keyspace {
             // A removal may have merged the segment with its neighbours: its end is still a border or lies inside.
             at = segment.until;
         }
+        self.table.reserve(range, kept.len(), bytes);
         self.apply_states(entries, source, garbage)?;
         // Parts of what the primary has not copied to the end.
         self.drop_arriving(garbage);
@@ -216,7 +222,7 @@ impl Keyspace {
         garbage: &mut Garbage,
     ) -> Result<(), EffectError> {
         let belongs = |position: HashPosition| places.binary_search(&position).is_ok();
-        let kept = self.keys_of(entries, belongs)?;
+        let (kept, _) = self.keys_of(entries, belongs)?;
         if !services.iter().all(|service| belongs(service.place)) {
             return Err(EffectError::NotOfChunk);
         }
@@ -235,17 +241,19 @@ impl Keyspace {
         self.apply_states(entries, source, garbage)
     }
 
-    /// The keys of full states; an error if there is anything else, or a key that does not belong there.
+    /// The keys of full states, and about how many bytes their entries take; an error if there is anything else,
+    /// or a key that does not belong there.
     fn keys_of<'a>(
         &self,
         mut entries: &'a [u8],
         belongs: impl Fn(HashPosition) -> bool,
-    ) -> Result<Keys<'a>, EffectError> {
-        let mut keys = Keys::new();
+    ) -> Result<(Keys<'a>, usize), EffectError> {
+        let (mut keys, mut bytes) = (Keys::new(), 0);
         while !entries.is_empty() {
-            let key = match Effect::decode(&mut entries)? {
-                Effect::Set { key, .. } | Effect::Collection { key, .. } => key,
-                Effect::Parted { key, .. } if self.has_arrived(key) => key,
+            let (key, value, deadline_ms) = match Effect::decode(&mut entries)? {
+                Effect::Set { key, value, deadline_ms } => (key, Some(value), deadline_ms),
+                Effect::Collection { key, deadline_ms, .. } => (key, None, deadline_ms),
+                Effect::Parted { key, deadline_ms } if self.has_arrived(key) => (key, None, deadline_ms),
                 _ => return Err(EffectError::NotOfChunk),
             };
             let position = self.hash_position(key);
@@ -253,10 +261,11 @@ impl Keyspace {
                 return Err(EffectError::NotOfChunk);
             }
             keys.push((position, key));
+            bytes += likely_len(key, value, deadline_ms);
         }
         // They were written in this order, so this only looks.
         keys.sort_unstable_by_key(|(position, _)| *position);
-        Ok(keys)
+        Ok((keys, bytes))
     }
 
     fn apply_states(

@@ -16,7 +16,7 @@ use super::gather::{Cursor, Mover};
 use super::keyspace::{Place, Seen};
 use super::near;
 use super::position::{HashPosition, HashRange};
-use super::segment::{MERGE_BYTES_MAX, MERGE_ENTRIES_MAX, Segment};
+use super::segment::{DEPTH_MAX, MERGE_BYTES_MAX, MERGE_ENTRIES_MAX, Segment};
 use super::value::Value;
 
 /// Where an entry is, until the next insertion or removal.
@@ -112,7 +112,9 @@ impl Table {
 
     #[inline]
     pub(super) fn segment_index(&self, position: HashPosition) -> Option<usize> {
-        self.directory.get(position.prefix(self.depth)).map(|&index| index as usize)
+        // Not by `depth`, which stands in another line of a cache.
+        let depth = self.directory.len().checked_ilog2()?;
+        self.directory.get(position.prefix(depth)).map(|&index| index as usize)
     }
 
     pub(super) fn find(&self, position: HashPosition, key: &[u8]) -> Option<Slot> {
@@ -121,26 +123,16 @@ impl Table {
         Some(Slot { segment, bucket })
     }
 
-    /// Asks for what finds the entries at a position in their segment, and for its accounts if that `is_written`.
+    /// The segment of a position; asks for what finds its entries, and for its accounts if it `is_written`.
     #[inline]
-    pub(super) fn fetch_segment(&self, position: HashPosition, is_written: bool) {
-        if let Some(index) = self.segment_index(position) {
-            near::fetch(&raw const self.segments[index], if is_written { 2 } else { 1 } * near::LINE_BYTES);
+    pub(super) fn fetch_segment(&self, position: HashPosition, is_written: bool) -> Option<&Segment> {
+        let segment = &self.segments[self.segment_index(position)?];
+        if is_written {
+            near::fetch(segment, 2 * near::LINE_BYTES)
+        } else {
+            near::fetch_line(segment)
         }
-    }
-
-    /// Asks for the part of the index that names them.
-    #[inline]
-    pub(super) fn fetch_index(&self, position: HashPosition) {
-        if let Some(index) = self.segment_index(position) {
-            self.segments[index].fetch_index(position.table_hash());
-        }
-    }
-
-    /// Where the entry at a position begins, most likely.
-    #[inline]
-    pub(super) fn likely_entry(&self, position: HashPosition) -> Option<*const u8> {
-        self.segments[self.segment_index(position)?].likely_entry(position.table_hash())
+        Some(segment)
     }
 
     pub(super) fn get(&self, slot: Slot) -> EntryRef<'_> {
@@ -167,6 +159,7 @@ impl Table {
     }
 
     /// Works on a segment; the accounts follow.
+    #[inline(always)]
     fn on<R>(&mut self, segment: usize, work: impl FnOnce(&mut Segment) -> R) -> R {
         let segment = &mut self.segments[segment];
         let (before, soonest) = (segment.heap_bytes(), segment.soonest);
@@ -199,15 +192,40 @@ impl Table {
         self.find(position, &key).expect("a split keeps all entries")
     }
 
-    /// Inserts an entry whose key is not there yet.
-    pub(super) fn insert(&mut self, position: HashPosition, draft: Draft<'_>) {
-        debug_assert!(self.find(position, draft.key).is_none());
+    /// Makes the first segment, if there is none.
+    fn open(&mut self) {
         if self.directory.is_empty() {
             self.segments.reserve_exact(1);
             self.segments.push(Segment::new(0));
             self.directory.push(0);
             self.deepest = 1;
         }
+    }
+
+    /// So many entries of a range are about to be inserted, which take about so many bytes. Where there is nothing yet,
+    /// they get a segment that need not grow, and that is not split for those of the next range.
+    pub(super) fn reserve(&mut self, range: HashRange, entries: usize, bytes: usize) {
+        if entries == 0 {
+            return;
+        }
+        self.open();
+        let is_worth_its_own = entries > MERGE_ENTRIES_MAX || bytes > MERGE_BYTES_MAX;
+        while let Some((own, segment)) = self.segment(range.from)
+            && segment.len() == 0
+            && let Some(index) = self.segment_index(range.from)
+        {
+            let middle = own.from.get().midpoint(own.until.get());
+            if !is_worth_its_own || range.until.get() > middle || segment.depth == DEPTH_MAX {
+                return self.on(index, |segment| segment.reserve(entries, bytes));
+            }
+            self.split(index, range.from);
+        }
+    }
+
+    /// Inserts an entry whose key is not there yet.
+    pub(super) fn insert(&mut self, position: HashPosition, draft: Draft<'_>) {
+        debug_assert!(self.find(position, draft.key).is_none());
+        self.open();
         let index = self.make_room(position, draft.packed_len(), true);
         let seed = self.seed;
         self.on(index, |segment| segment.insert(seed, position.table_hash(), draft));
@@ -215,6 +233,7 @@ impl Table {
     }
 
     /// Sets value and deadline of an entry; the old value is returned if it had allocations of its own.
+    #[inline(always)]
     pub(super) fn replace(&mut self, position: HashPosition, slot: Slot, draft: Draft<'_>) -> Option<Value> {
         let (slot, old) = self.rewrite(position, slot, draft);
         self.segments[slot.segment].count_use(slot.bucket);
@@ -222,6 +241,7 @@ impl Table {
     }
 
     /// The same, without a use; and where it is now.
+    #[inline(always)]
     fn rewrite(&mut self, position: HashPosition, slot: Slot, draft: Draft<'_>) -> (Slot, Option<Value>) {
         match self.on(slot.segment, |segment| segment.overwrite(slot.bucket, draft)) {
             Ok(old) => (slot, old),

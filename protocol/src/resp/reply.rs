@@ -79,7 +79,7 @@ impl<'a> ReplyWriter<'a> {
     }
 
     fn header(&mut self, kind: u8, number: i64) {
-        let mut line = [0; 23];
+        let mut line = [0; HEADER_BYTES_MAX];
         self.out.put_slice(header(kind, number, &mut line));
     }
 
@@ -117,13 +117,19 @@ impl<'a> ReplyWriter<'a> {
     }
 
     /// `$length bytes`
+    #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        let mut line = [0; 23];
-        let header = header(b'$', bytes.len() as i64, &mut line);
-        self.out.reserve(header.len() + bytes.len() + 2);
-        self.out.put_slice(header);
-        self.out.put_slice(bytes);
-        self.out.put_slice(b"\r\n");
+        self.out.reserve(HEADER_BYTES_MAX + bytes.len() + 2);
+        // Headers of a known length are written without a call.
+        let digit = |unit: usize| b'0' + (bytes.len() / unit % 10) as u8;
+        match bytes.len() {
+            0..10 => self.out.extend_from_slice(&[b'$', digit(1), b'\r', b'\n']),
+            10..100 => self.out.extend_from_slice(&[b'$', digit(10), digit(1), b'\r', b'\n']),
+            100..1000 => self.out.extend_from_slice(&[b'$', digit(100), digit(10), digit(1), b'\r', b'\n']),
+            length => self.header(b'$', length as i64),
+        }
+        self.out.extend_from_slice(bytes);
+        self.out.extend_from_slice(b"\r\n");
     }
 
     /// As [`Self::bulk`], for a string that can be held on to: a long one is not copied.
@@ -229,9 +235,12 @@ impl<'a> ReplyWriter<'a> {
     }
 }
 
+/// The kind, a number of 20 characters, and the end of the line.
+const HEADER_BYTES_MAX: usize = 23;
+
 /// `$12\r\n` and its like, written into the end of `line`.
 #[inline]
-fn header(kind: u8, number: i64, line: &mut [u8; 23]) -> &[u8] {
+fn header(kind: u8, number: i64, line: &mut [u8; HEADER_BYTES_MAX]) -> &[u8] {
     let (digits, end) = line[1..].split_first_chunk_mut::<20>().expect("a line is longer");
     end.copy_from_slice(b"\r\n");
     let start = digits.len() - decimal(number, digits).len();

@@ -1,48 +1,96 @@
-//! Requests of the two shapes that nearly all have: `GET key` and `SET key value`.
+//! Requests of the shapes that nearly all have: `GET key`, `SET key value [EX seconds|PX ms]`, `SETEX key seconds value`.
 //!
 //! For: knowing them at a glance. What is of another shape, or not whole, or wrong, is nothing to this room.
 //! Not here: all other requests (`request`), which also parses these, to the same arguments.
 
+use std::num::NonZeroU64;
+
+use super::number::integer;
+use crate::command::CommandId;
+
 /// Digits of a length. Short requests run together, so each waits for the bytes of all: those with a thousand or more run
 /// alone.
 const DIGITS_MAX: usize = 3;
+/// Digits of a time to live: added to any present moment it is far from what a deadline may be at most.
+const TTL_DIGITS_MAX: usize = 10;
 
 /// A whole request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Short<'a> {
+    /// Which command it is.
+    pub command: CommandId,
     /// The key.
     pub key: &'a [u8],
-    /// What `SET` is to write; `None` for `GET`.
+    /// What is to be written; `None` for `GET`.
     pub value: Option<&'a [u8]>,
+    /// How long that is to live, ms.
+    pub ttl_ms: Option<NonZeroU64>,
     /// Bytes of the request.
     pub consumed: usize,
 }
 
 impl<'a> Short<'a> {
-    /// The request that `buffer` begins with, if it is a short one.
+    /// The name of its command, in small letters.
     #[must_use]
     #[inline]
+    pub fn name(&self) -> &'static str {
+        match self.command {
+            CommandId::Get => "get",
+            CommandId::SetEx => "setex",
+            _ => "set",
+        }
+    }
+
+    /// The request that `buffer` begins with, if it is a short one.
+    #[must_use]
+    #[inline(always)]
     pub fn read(buffer: &'a [u8]) -> Option<Self> {
-        /// Takes the difference out of small and capital letters.
-        const SMALL: u32 = u32::from_le_bytes([0x20, 0x20, 0x20, 0]);
-        let (&head, rest) = buffer.split_first_chunk::<8>()?;
-        let (&name, rest) = rest.split_first_chunk::<4>()?;
-        let name = (u32::from_le_bytes(name) | SMALL).to_le_bytes();
-        let (key, rest) = string(rest.strip_prefix(b"\n")?)?;
-        let (value, rest) = match (&head, &name) {
-            (b"*2\r\n$3\r\n", b"get\r") => (None, rest),
-            (b"*3\r\n$3\r\n", b"set\r") => {
-                let (value, rest) = string(rest)?;
-                (Some(value), rest)
-            }
+        let (head, rest) = buffer.split_first_chunk::<8>()?;
+        let (command, rest) = match head {
+            b"*2\r\n$3\r\n" => (CommandId::Get, word(b"get", rest)?),
+            b"*3\r\n$3\r\n" | b"*5\r\n$3\r\n" => (CommandId::Set, word(b"set", rest)?),
+            b"*4\r\n$5\r\n" => (CommandId::SetEx, word(b"setex", rest)?),
             _ => return None,
         };
-        Some(Self { key, value, consumed: buffer.len() - rest.len() })
+        let (key, rest) = string(rest)?;
+        let (value, ttl_ms, rest) = match head[1] {
+            b'2' => (None, None, rest),
+            b'3' => string(rest).map(|(value, rest)| (Some(value), None, rest))?,
+            b'4' => {
+                let (ttl_ms, rest) = ttl(1000, rest)?;
+                let (value, rest) = string(rest)?;
+                (Some(value), Some(ttl_ms), rest)
+            }
+            _ => {
+                let (value, rest) = string(rest)?;
+                let option = rest.strip_prefix(b"$2\r\n")?;
+                let (ttl_ms, rest) = match word(b"ex", option) {
+                    Some(rest) => ttl(1000, rest)?,
+                    None => ttl(1, word(b"px", option)?)?,
+                };
+                (Some(value), Some(ttl_ms), rest)
+            }
+        };
+        Some(Self { command, key, value, ttl_ms, consumed: buffer.len() - rest.len() })
     }
 }
 
+/// What stands behind a line of these small letters, or of their capitals.
+#[inline(always)]
+fn word<'a, const N: usize>(letters: &[u8; N], buffer: &'a [u8]) -> Option<&'a [u8]> {
+    let (found, rest) = buffer.split_first_chunk::<N>()?;
+    rest.strip_prefix(b"\r\n").filter(|_| found.map(|letter| letter | 0x20) == *letters)
+}
+
+/// The time to live that `buffer` begins with, ms, and what stands behind it.
+fn ttl(unit_ms: u64, buffer: &[u8]) -> Option<(NonZeroU64, &[u8])> {
+    let (digits, rest) = string(buffer).filter(|(digits, _)| digits.len() <= TTL_DIGITS_MAX)?;
+    let count = u64::try_from(integer(digits)?).ok()?;
+    Some((NonZeroU64::new(count * unit_ms)?, rest))
+}
+
 /// The bulk string that `buffer` begins with, and what stands behind it.
-#[inline]
+#[inline(always)]
 fn string(buffer: &[u8]) -> Option<(&[u8], &[u8])> {
     let digits = buffer.strip_prefix(b"$")?;
     let (mut length, mut count) = (0, 0);
@@ -74,9 +122,15 @@ mod tests {
 
     /// Requests, whole or cut, some with a byte that is wrong.
     fn bytes() -> impl Strategy<Value = Vec<u8>> {
-        let name = proptest::sample::select(vec!["GET", "set", "SeT", "gEt", "DEL", "GETS"]);
-        let word = || proptest::collection::vec(any::<u8>(), 0..130);
-        let request = (name, proptest::collection::vec(word(), 0..4)).prop_map(|(name, words)| {
+        let name =
+            proptest::sample::select(vec!["GET", "set", "SeT", "gEt", "SETex", "SETNX", "DEL", "GETS"]);
+        let of = |words: &'static [&str]| proptest::sample::select(words).prop_map(Vec::from);
+        let word = prop_oneof![
+            proptest::collection::vec(any::<u8>(), 0..130),
+            of(&["EX", "px", "Px", "NX", "EXAT"]),
+            of(&["1", "60", "9999999999", "10000000000", "0", "-1", "07", "+7", ""]),
+        ];
+        let request = (name, proptest::collection::vec(word, 0..6)).prop_map(|(name, words)| {
             let mut args = vec![name.as_bytes()];
             args.extend(words.iter().map(Vec::as_slice));
             let mut out = bytes::BytesMut::new();
@@ -96,8 +150,27 @@ mod tests {
         })
     }
 
+    /// What arguments mean, if they are those of a short request.
+    fn meant<'a>(args: &[&'a [u8]], consumed: usize) -> Option<Short<'a>> {
+        let is = |at: usize, word: &str| args[at].eq_ignore_ascii_case(word.as_bytes());
+        let count = |text| integer(text).filter(|count| (1..10_000_000_000).contains(count));
+        let (command, value, ttl_ms) = match *args {
+            [_, _] if is(0, "get") => (CommandId::Get, None, 0),
+            [_, _, value] if is(0, "set") => (CommandId::Set, Some(value), 0),
+            [_, _, time, value] if is(0, "setex") => (CommandId::SetEx, Some(value), 1000 * count(time)?),
+            [_, _, value, _, time] if is(0, "set") && is(3, "ex") => {
+                (CommandId::Set, Some(value), 1000 * count(time)?)
+            }
+            [_, _, value, _, time] if is(0, "set") && is(3, "px") => {
+                (CommandId::Set, Some(value), count(time)?)
+            }
+            _ => return None,
+        };
+        Some(Short { command, key: args[1], value, ttl_ms: NonZeroU64::new(ttl_ms as u64), consumed })
+    }
+
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(4000))]
+        #![proptest_config(ProptestConfig::with_cases(20_000))]
 
         #[test]
         fn what_is_short_is_the_same_to_the_parser(bytes in bytes()) {
@@ -107,12 +180,8 @@ mod tests {
                 Ok(Parsed::Request { .. }) => parser.args(&bytes).iter().collect(),
                 _ => Vec::new(),
             };
-            let is_get = args.len() == 2 && args[0].eq_ignore_ascii_case(b"get");
-            let is_set = args.len() == 3 && args[0].eq_ignore_ascii_case(b"set");
             let expected = match parsed {
-                Ok(Parsed::Request { consumed }) if (is_get || is_set) && bytes[0] == b'*' => {
-                    Some(Short { key: args[1], value: args.get(2).copied(), consumed })
-                }
+                Ok(Parsed::Request { consumed }) if bytes[0] == b'*' => meant(&args, consumed),
                 _ => None,
             };
             prop_assert_eq!(Short::read(&bytes), expected);

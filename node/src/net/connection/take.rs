@@ -53,7 +53,8 @@ impl Connection {
     }
 
     fn joins_round(&mut self, thread: usize) -> bool {
-        let requests = short_requests(&self.input, 0, WORTH_IT, true);
+        let mut requests = short::Requests::new();
+        short_requests(&self.input, 0, WORTH_IT, &mut requests);
         if requests.len() >= WORTH_IT {
             return false;
         }
@@ -99,9 +100,7 @@ impl Connection {
         let mut after = After::Continue;
         let consistency = self.node.config().cluster.consistency;
         let (mut is_plain, mut is_fresh) = (self.takes_the_short_way(), ahead.is_fresh());
-        // What copies have to be told of is not short.
-        let takes_writes = !view.map.wants_copies();
-        while start < BATCH_REQUEST_BYTES
+        while start < input.len().min(BATCH_REQUEST_BYTES)
             && self.batch.len() < self.commands_max
             && self.batch.task_count() < BATCH_TASKS
             && self.batch.reply_bytes() < BATCH_REPLY_BYTES
@@ -111,10 +110,11 @@ impl Connection {
             if is_plain && ahead.is_empty() && self.takes_short_rows() && self.batch.takes_short_rows(caller)
             {
                 let most = self.commands_max - self.batch.len();
-                let requests = short_requests(&input, start, most, takes_writes);
+                let mut requests = short::Requests::new();
+                short_requests(&input, start, most, &mut requests);
                 let count = self.batch.run_short(&self.node, &view, &requests, caller);
                 if let Some((range, request)) = count.checked_sub(1).map(|at| &requests[at]) {
-                    last = Some(if request.value.is_some() { "set" } else { "get" });
+                    last = Some(request.name());
                     start = range.end;
                     parser.restart();
                     continue;

@@ -18,7 +18,7 @@ use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError};
 use super::waiting::Parkings;
 use super::{CANCEL, GOODBYE, REPLIES, TOLD, WAITING, encode_batch, write_or_add, write_piece};
 use crate::dispatch::caller::CALLER_BYTES;
-use crate::dispatch::{Batch, Caller, publish, track};
+use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
 use crate::node::Node;
 use crate::store::{Garbage, Source};
@@ -188,7 +188,8 @@ async fn run_frame(
     while start < body.len() {
         if takes_short_rows && !hands_back && batch.takes_short_rows(caller) {
             let view = node.view_guard();
-            let requests = short_requests(&body, start, usize::MAX, !view.map.wants_copies());
+            let mut requests = short::Requests::new();
+            short_requests(&body, start, usize::MAX, &mut requests);
             if batch.run_short(node, &view, &requests, caller) > 0 {
                 start = batch.input_end();
                 continue;

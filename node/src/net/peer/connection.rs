@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use korum_protocol::peer::frame::{self, FrameError, HEADER_BYTES, Header};
 use korum_protocol::peer::piece::{Assembly, PIECE};
 use tokio::io::AsyncReadExt;
@@ -78,6 +78,10 @@ impl FrameReader {
                 Some(header) => header.length.saturating_sub(self.buffer.len()),
                 None => HEADER_BYTES.saturating_sub(self.buffer.len()),
             };
+            if self.buffer.is_empty() {
+                // From the front again, which is still in the processor's caches, unless a frame is kept.
+                let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
+            }
             // A long body gets its whole room once, so that it is never copied from buffer to buffer.
             if self.buffer.capacity() - self.buffer.len() < missing.max(READ_BYTES / 16) {
                 self.buffer.reserve(missing.max(READ_BYTES));
@@ -119,7 +123,7 @@ impl FrameReader {
                     return Err(FrameError::Version { found: version }.into());
                 }
                 self.versions = version..=version;
-                let _ = self.buffer.split_to(HEADER_BYTES);
+                self.buffer.advance(HEADER_BYTES);
             }
         }
         let Some(header) = self.header else { return Ok(None) };

@@ -51,10 +51,12 @@ impl Effects {
         self.read_only
     }
 
-    /// Switches the encoding on or off for what follows; only between commands, when nothing is collected.
-    pub fn set_recording(&mut self, recording: bool) {
-        debug_assert!(self.items.is_empty());
-        self.recording = recording;
+    /// Forgets the last command's. Those of the next are encoded if `recording`, and their keys noted if `is_tracked`.
+    #[inline]
+    pub fn begin(&mut self, recording: bool, is_tracked: bool) {
+        self.clear();
+        (self.recording, self.read_only) = (recording, false);
+        self.notices.track(is_tracked);
     }
 
     /// Whether nothing may change from now on; only between commands.

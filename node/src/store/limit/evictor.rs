@@ -176,10 +176,8 @@ impl Evictor {
             return (Visit::NOTHING, 0);
         }
         let effects = &mut self.effects;
-        effects.clear();
-        effects.set_recording(primary.is_followed());
+        effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
         effects.notices.want(node.live.notify_classes());
-        effects.notices.track(node.clients.tracker.is_wanted());
         let before = keyspace.memory_bytes();
         let visit = keyspace.evict(self.at, wish, &mut self.queues, &mut self.random, effects);
         let freed = before.saturating_sub(keyspace.memory_bytes());

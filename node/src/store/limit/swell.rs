@@ -22,12 +22,31 @@ pub(super) struct Swell {
     rest: AtomicU64,
     /// Since when it is too much; 0 if it is not.
     since: AtomicU64,
+    /// The longest write that has waited since then, bytes.
+    longest: AtomicU64,
 }
 
 impl Swell {
     /// So many bytes are resident.
-    pub(super) fn note(&self, resident: u64) {
+    pub(super) fn note(&self, resident: u64, limit: u64, now: Tick) {
         self.rest.store(resident.saturating_sub(long_bytes()), Relaxed);
+        if now.since(Tick(self.since.load(Relaxed))) >= 2 * PATIENCE {
+            // It was let in by now, though there may never be room for it.
+            self.longest.store(0, Relaxed);
+        }
+        self.end_if_over(limit);
+    }
+
+    fn fits(&self, bytes: u64, limit: u64) -> bool {
+        self.rest.load(Relaxed) + long_bytes() + bytes <= limit + limit / OVER_PART
+    }
+
+    /// Patience begins anew only when all that wait have room: else shorter writes would keep a longer one waiting.
+    fn end_if_over(&self, limit: u64) {
+        if self.since.load(Relaxed) != 0 && self.fits(self.longest.load(Relaxed), limit) {
+            self.since.store(0, Relaxed);
+            self.longest.store(0, Relaxed);
+        }
     }
 
     /// Has a write of so many bytes to wait?
@@ -36,10 +55,11 @@ impl Swell {
         if bytes <= SHORT_BYTES_MAX as u64 {
             return false;
         }
-        if self.rest.load(Relaxed) + long_bytes() + bytes <= limit + limit / OVER_PART {
-            self.since.store(0, Relaxed);
+        if self.fits(bytes, limit) {
+            self.end_if_over(limit);
             return false;
         }
+        self.longest.fetch_max(bytes, Relaxed);
         let now = now();
         let since = match self.since.load(Relaxed) {
             0 => now,
@@ -59,15 +79,28 @@ mod tests {
         let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
         let long = 1 << 20;
         let holds_up = |bytes, after| swell.holds_up(bytes, limit, || start + after);
-        swell.note(limit);
+        swell.note(limit, limit, start);
         assert!(!holds_up(long, Duration::ZERO));
-        swell.note(limit + limit / OVER_PART);
+        swell.note(2 * limit, limit, start);
         assert!(holds_up(long, Duration::ZERO) && holds_up(long, PATIENCE / 2));
         assert!(!holds_up(SHORT_BYTES_MAX, PATIENCE / 2));
         assert!(!holds_up(long, PATIENCE) && !holds_up(long, 9 * PATIENCE), "it is something else");
-        swell.note(limit);
-        assert!(!holds_up(long, 10 * PATIENCE));
-        swell.note(2 * limit);
-        assert!(holds_up(long, 11 * PATIENCE), "another time");
+        swell.note(limit, limit, start + 10 * PATIENCE);
+        swell.note(2 * limit, limit, start + 11 * PATIENCE);
+        assert!(holds_up(long, 11 * PATIENCE), "another time, with no write in between");
+    }
+
+    #[test]
+    fn writes_that_fit_do_not_make_a_longer_one_wait_for_longer() {
+        let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
+        let holds_up = |bytes, after| swell.holds_up(bytes, limit, || start + after);
+        let too_long = limit as usize / 2;
+        for after in [Duration::ZERO, PATIENCE / 2, PATIENCE] {
+            swell.note(limit, limit, start + after);
+            assert!(!holds_up(1 << 20, after));
+            assert_eq!(holds_up(too_long, after), after < PATIENCE);
+        }
+        swell.note(limit, limit, start + 2 * PATIENCE);
+        assert!(holds_up(too_long, 2 * PATIENCE), "the next one waits again");
     }
 }

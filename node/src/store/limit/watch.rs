@@ -58,7 +58,7 @@ impl Watch {
     /// A look; returns how long it is to the next.
     pub(super) fn look(&mut self, node: &Node, now: Tick) -> Duration {
         let (resident, limit) = (process::resident_bytes(), node.live.maxmemory());
-        node.limit.swell.note(resident.saturating_sub(self.held));
+        node.limit.swell.note(resident.saturating_sub(self.held), limit, now);
         let near = limit / NEAR_PART;
         let is_swollen = limit > 0 && resident.saturating_sub(self.held) > limit + near;
         if is_swollen || self.counted.is_none_or(|last| now.since(last) >= LOOK) {

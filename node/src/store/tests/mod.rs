@@ -336,6 +336,25 @@ fn a_chunk_is_cut_by_its_budget_and_always_progresses() {
 }
 
 #[test]
+fn a_streamed_copy_takes_about_the_memory_of_its_source() {
+    for (count, budget) in [(1, 64 << 10), (500, 64 << 10), (20_000, 64 << 10), (20_000, 5000)] {
+        let mut source = filled(count);
+        let (mut copy, mut next) = (Keyspace::new(source.table.seed()), Some(HashPosition::START));
+        while let Some(from) = next {
+            let mut out = Rope::new();
+            let chunk = source.read_chunk(from, budget, &mut out);
+            copy.apply_chunk(chunk.range, &[], &out.flat(), &Source::none(), &mut Garbage::default())
+                .unwrap();
+            copy.check();
+            next = chunk.next;
+        }
+        assert_eq!(content(&copy), content(&source));
+        let (taken, before) = (copy.memory_bytes(), source.memory_bytes());
+        assert!(taken <= before + before / 20, "{count} keys in chunks of {budget}: {taken}, not {before}");
+    }
+}
+
+#[test]
 fn a_chunk_with_a_key_of_another_range_is_refused() {
     let mut keyspace = filled(10);
     let mut bytes = Rope::new();
