@@ -289,7 +289,11 @@ mod tests {
                 match step {
                     0..3 => match extents.take(length) {
                         Some(start) => taken.push(start..start + length),
-                        None => prop_assert!(extents.free() < UNITS as usize - 1),
+                        // Also while all is free: used and fresh extents lie side by side.
+                        None => {
+                            let mut free = (0..UNITS).filter_map(|unit| extents.at(unit));
+                            prop_assert!(free.all(|(found, _)| class_of(found) <= class_of(length)));
+                        }
                     },
                     3 if !taken.is_empty() => {
                         let extent = taken.swap_remove(which.index(taken.len()));
