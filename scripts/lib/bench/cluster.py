@@ -7,22 +7,23 @@ A forwarded request comes from a plain client that asks a node for keys of the o
 
 import itertools
 
-from bench import load
-from bench.path import TESTS, measure
+from bench import load, profile
+from bench.path import TESTS, measure, profiled
 from bench.report import Report, median, ratio
 
 PARTS = ("clusters", "forwards")
 
 
 def add_arguments(parser):
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=1.5, help="of each run")
+    parser.add_argument("--rounds", type=int, default=21)
+    parser.add_argument("--seconds", type=float, default=0.35, help="of each run")
     parser.add_argument("--workers", type=int, default=1, help="threads of each Korum node that serve")
     parser.add_argument("--keys", type=int, default=100_000)
     parser.add_argument("--size", type=int, default=64, help="bytes of a value")
     parser.add_argument("--connections", type=int, default=48)
     parser.add_argument("--depth", type=int, default=16, help="requests under way on a connection")
     parser.add_argument("--rate", type=int, default=20_000, help="requests per second where latency is compared")
+    parser.add_argument("--profile", action="store_true", help="also where processor time goes; needs perf")
     parser.add_argument("--floor", action="store_true", help="also three servers that store nothing: what sockets cost")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
 
@@ -37,6 +38,10 @@ def run(bench, options):
         against_theirs(bench, options, report, server)
     if "forwards" in options.parts:
         forwards(options, report, server)
+    if options.profile:
+        for title, where in (("direct", own(server)), ("forwarded, paced", {**others(server), "rate": options.rate})):
+            rows = [profiled(server, test, options.depth, options, **where) for test in TESTS]
+            report.table(f"profiles: {title}", profile.COLUMNS, rows)
 
 
 def korum(bench, options, consistency="strong"):

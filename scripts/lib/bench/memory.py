@@ -93,15 +93,15 @@ def fragmentation(bench, options, report):
                      ratio(100.0 * stays, grown)])
         stop(bench)
     report.table(
-        f"resident over accounted (used_memory), after {options.rounds} rounds of deleting and refilling half of {count:,} keys "
+        f"resident over allocated, after {options.rounds} rounds of deleting and refilling half of {count:,} keys "
         f"with other sizes; what stays {options.give_back:.0f} s after all were deleted",
         ["", "at first", "after", "after MiB", "stays MiB", "stays %"], rows,
     )
 
 
 def account(server):
-    """Resident bytes, and what the server accounts for."""
-    return server.resident_bytes(), int(server.info()["used_memory"])
+    """Resident bytes, and what the server has asked its allocator for. Korum's used_memory has the allocator's loss in it."""
+    return server.resident_bytes(), int(server.info()["used_memory_dataset" if server.cluster else "used_memory"])
 
 
 def over(now, empty):

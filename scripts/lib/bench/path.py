@@ -6,21 +6,23 @@ Shown are medians of the rounds. What is to be trusted beside other load is proc
 
 import itertools
 
-from bench import load
+from bench import load, profile
 from bench.report import Report, median, ratio
 
 DEPTHS = (1, 16, 100)
 TESTS = ("GET", "SET")
+PROFILE_SECONDS = 2
 
 
 def add_arguments(parser):
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=1.0, help="of each run")
+    parser.add_argument("--rounds", type=int, default=21)
+    parser.add_argument("--seconds", type=float, default=0.25, help="of each run")
     parser.add_argument("--workers", type=int, default=1, help="threads of the Korum node that serve")
     parser.add_argument("--keys", type=int, default=100_000)
     parser.add_argument("--size", type=int, default=64, help="bytes of a value")
     parser.add_argument("--connections", type=int, default=50)
     parser.add_argument("--depths", type=int, nargs="+", default=DEPTHS, metavar="P", help="requests under way on a connection")
+    parser.add_argument("--profile", action="store_true", help="also where processor time goes; needs perf")
     parser.add_argument("--floor", action="store_true", help="also a server that stores nothing: what sockets cost")
 
 
@@ -33,6 +35,12 @@ def measure(server, test, depth, options, **more):
     })
     told["cpu_us"] = (server.cpu_seconds() - before) / max(1, told["requests"]) * 1e6
     return told
+
+
+def profiled(server, test, depth, options, **more):
+    """One more run, under perf: its row."""
+    return profile.row(f"{test} P={depth} {server.name}", server, PROFILE_SECONDS,
+                       lambda: measure(server, test, depth, options, seconds=PROFILE_SECONDS, **more))
 
 
 def run(bench, options):
@@ -62,3 +70,6 @@ def run(bench, options):
     report.table("server processor time, µs per request (less is better)", ["", *both], cpu)
     report.table("requests per second (more is better)", ["", *both], speed)
     report.table("latency, ms", ["", *(f"{share} {name}" for share in ("p50", "p99", "p99.9") for name in both)], latency)
+    if options.profile:
+        cases = itertools.product(options.depths, TESTS, servers[:2])
+        report.table("profiles", profile.COLUMNS, [profiled(server, test, depth, options) for depth, test, server in cases])

@@ -9,6 +9,7 @@ import select
 import time
 
 from bench import load
+from bench.cluster import own
 from bench.report import Report, median, merged, ratio
 from local import Problem
 from resp import Connection
@@ -28,6 +29,8 @@ def add_arguments(parser):
     parser.add_argument("--rate", type=int, default=5_000, help="requests per second of the foreground; 0: as many as it can")
     parser.add_argument("--before", type=float, default=BEFORE_SECONDS, help="seconds of foreground before the node joins")
     parser.add_argument("--speeds", nargs="+", choices=SPEEDS, default=list(SPEEDS))
+    parser.add_argument("--bystander", action="store_true",
+                        help="the foreground asks another cluster, which nobody joins: what sharing the machine does to it")
     parser.add_argument("--concurrent", type=int, help="partitions that a node brings to another at a time, at full speed")
 
 
@@ -55,11 +58,10 @@ def run(bench, options):
 
 def join(bench, options, extra):
     """One join: what moved, in which time, and what the foreground felt."""
-    server = bench.korum(3, threads=options.workers, extra=extra, replication=2)
-    cluster = server.cluster
-    load.fill(server, options.keys, size=options.size, nodes=server.cluster_ports, slots_of=server.cluster_ports, keys_of="own")
-    foreground = bench.load(nodes=server.ports, test="mixed", keys=options.keys, size=options.size, rate=options.rate or None,
-                            window=WINDOW_MS, connections=30, until_closed=True)
+    servers = [filled(bench, options, extra) for _ in range(2 if options.bystander else 1)]
+    server, cluster = servers[0], servers[0].cluster
+    foreground = bench.load(nodes=servers[-1].ports, test="mixed", keys=options.keys, size=options.size,
+                            rate=options.rate or None, window=WINDOW_MS, connections=30, until_closed=True)
     time.sleep(options.before)
     streamed = totals(cluster)
     node = cluster.new_node()
@@ -72,7 +74,8 @@ def join(bench, options, extra):
     time.sleep(min(2.0, options.before))
     told = foreground.outcome()
     windows = told["windows"]
-    bench.ends.pop()()
+    for _ in servers:
+        bench.ends.pop()()
     # The next cluster's journals would wait for the disk behind what this one saved.
     os.sync()
     return {
@@ -80,6 +83,13 @@ def join(bench, options, extra):
         "before": merged(between(windows, 0, began - options.before / 5)), "during": merged(between(windows, began, ended)),
         "after": merged(between(windows, ended + WINDOW_MS / 1000, None)),
     }
+
+
+def filled(bench, options, extra):
+    """Three nodes with all keys."""
+    server = bench.korum(3, threads=options.workers, extra=extra, replication=2)
+    load.fill(server, options.keys, size=options.size, **own(server))
+    return server
 
 
 def totals(cluster):

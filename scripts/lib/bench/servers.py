@@ -17,7 +17,6 @@ from bench import load
 from local import Cluster, Problem
 from resp import Connection, Disconnected, ReplyError
 
-TICKS = os.sysconf("SC_CLK_TCK")
 THEIRS = ("redis-server", "valkey-server")
 START_SECONDS = 20
 CLUSTER_SECONDS = 60
@@ -34,7 +33,9 @@ class Server:
 
     def cpu_seconds(self):
         """User and system time of all processes so far."""
-        return sum(sum(map(int, self._stat(pid)[11:13])) for pid, _ in self.processes) / TICKS
+        for pid, _ in self.processes:
+            self._stat(pid)
+        return sum(time.clock_gettime(processor_clock(pid)) for pid, _ in self.processes)
 
     def _stat(self, pid):
         fields = process.stat(pid)
@@ -59,6 +60,11 @@ class Server:
     def info(self):
         """INFO of the first port as a dict of str."""
         return fields_of(self.call("INFO"))
+
+
+def processor_clock(pid):
+    """What clock_getcpuclockid(3) gives on Linux. It counts nanoseconds, and /proc hundredths of a second."""
+    return ~pid << 3 | 2
 
 
 def anonymous_bytes(status):

@@ -14,7 +14,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.a
 sys.path.insert(0, os.path.join(ROOT, "scripts", "lib"))
 
 import build  # noqa: E402
-from bench import load, memory, rebalance, report, servers  # noqa: E402
+from bench import load, memory, profile, rebalance, report, servers  # noqa: E402
 from local import Problem  # noqa: E402
 
 LIMIT_SECONDS = 100
@@ -51,6 +51,11 @@ class Figures(unittest.TestCase):
         self.assertEqual(memory.over((300, 110), (100, 10)), 2.0)
         self.assertEqual(servers.anonymous_bytes("VmRSS:\t 9 kB\nRssAnon:\t   12 kB\n"), 12 << 10)
         self.assertEqual(servers.fields_of(b"# Memory\r\nused_memory:5\r\n"), {"used_memory": "5"})
+
+    def test_shares_of_a_profile(self):
+        said = ("  50.00%  10  [kernel.kallsyms]  [k] tcp_ack\n  30.00%  6  korum-node  [.] a::<impl b::C>::run::{{closure}}\n"
+                "  20.00%  4  libc.so.6  [.] __send    -   -\n")
+        self.assertEqual(profile.shares(said), [50.0, 20.0, 30.0, "run 30"])
 
     def test_options_of_a_load(self):
         words = load.words_of({"nodes": [1, 2], "in_turn": True, "px": None, "tag": False, "rate": 5})
@@ -108,6 +113,10 @@ class Runs(unittest.TestCase):
         words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--rounds", 1, "--settle", 0.1, "--give-back", 0.1]
         _, told = self.script("memory", *words)
         self.assertEqual([len(table["rows"]) for table in told["tables"]], [4, 2])
+
+    def test_limit(self):
+        _, told = self.script("limit", "--times", 0.01, "--sizes", 1000, "2000..9000", "--cases", "alone", "copies", "join")
+        self.assertEqual([row[-1] for row in told["tables"][0]["rows"]], [0] * 6)
 
     def test_fill(self):
         _, told = self.script("fill", "--keys", 2000, "--rate", 10_000, "--tag")
