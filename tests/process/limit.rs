@@ -289,6 +289,58 @@ fn primaries_make_room_for_a_node_that_only_has_copies() {
 }
 
 #[test]
+fn many_writers_of_long_values_do_not_outrun_what_a_replica_asks_for() {
+    const LIMIT: u64 = 64 << 20;
+    let cluster = Cluster::start_with(2, &["--maxmemory-policy", "allkeys-lru", "--replication", "2"]);
+    assert!(cluster.client(1).call(&format!("CONFIG SET maxmemory {LIMIT}")).expect("CONFIG").is_ok());
+    let tags = (0..).map(|tag| format!("{{{tag}}}")).filter(|tag| cluster.primary_of(tag) == 0);
+    let writers: Vec<_> = tags.take(8).map(|tag| (tag, cluster.client(0))).collect();
+    thread::scope(|scope| {
+        for (tag, mut client) in writers {
+            scope.spawn(move || {
+                for round in 0..100 {
+                    let set =
+                        |at| vec![b"SET".to_vec(), format!("{tag}:{round}:{at}").into(), vec![b'v'; 100_000]];
+                    let replies = client.pipeline(&[0, 1, 2, 3].map(set)).expect("writes");
+                    assert!(replies.iter().all(Reply::is_ok), "{replies:?}");
+                }
+            });
+        }
+    });
+    let peak = figure(&mut cluster.client(1), "used_memory_peak");
+    assert!(peak < LIMIT / 100 * 115, "{peak} bytes were used with a limit of {LIMIT}");
+}
+
+#[test]
+fn copies_wait_for_a_node_that_has_no_room_and_go_on_when_it_has() {
+    let mut cluster = Cluster::start(3);
+    let mut clients = [0, 1].map(|node| cluster.client(node));
+    assert_eq!(fill(&mut clients[0], "k", 90_000, &[]), []);
+    // Each of the two that stay is to get 30 MB more.
+    let limit = figure(&mut clients[0], "used_memory") + (4 << 20);
+    let settings = format!("CONFIG SET maxmemory {limit} maxmemory-policy noeviction");
+    for node in 0..3 {
+        assert!(cluster.client(node).call(&settings).expect("CONFIG").is_ok());
+    }
+    assert_eq!(clients[0].call(&format!("KORUM DRAIN {}", cluster.id(2))).expect("DRAIN").error(), None);
+    wait::until("operators are told", Duration::from_secs(30), || {
+        let is_told = (0..3).any(|node| cluster.log(node).contains("has no room for them"));
+        if is_told { Ok(()) } else { Err("no log says so".to_owned()) }
+    });
+    for client in &mut clients {
+        let used = figure(client, "used_memory");
+        assert!(used < limit / 100 * 110, "{used} bytes used with a limit of {limit}");
+        assert_eq!(client.call("DBSIZE").expect("DBSIZE").integer(), Some(90_000));
+    }
+
+    for client in &mut clients {
+        assert!(client.call("CONFIG SET maxmemory 0").expect("CONFIG").is_ok());
+    }
+    assert!(cluster.wait_ended(2, Duration::from_secs(60)), "the node has not left");
+    assert_eq!(clients[1].call("DBSIZE").expect("DBSIZE").integer(), Some(90_000));
+}
+
+#[test]
 fn the_last_keys_make_room_for_a_large_one() {
     let cluster = Cluster::start_with(1, &["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"]);
     let (mut client, value) = (cluster.client(0), vec![b'v'; 3_000_000]);

@@ -617,7 +617,7 @@ impl Batch {
             return Room::Enough;
         }
         let here = node.room(args.bytes());
-        if here == Room::Enough { node.room_on_copies(id) } else { here }
+        if here == Room::Enough { node.room_on_copies(id, args.bytes()) } else { here }
     }
 
     /// Runs something that is about no keys for the opened command, here: in place of a partition it gets an empty one.

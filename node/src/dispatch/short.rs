@@ -83,8 +83,9 @@ impl Batch {
             let Ok(place) = *found else { continue };
             here.push(place);
             if let Some(value) = request.value {
-                *written.get_or_insert(0) += request.key.len() + value.len();
-                if node.clients.tracker.is_wanted() || node.room_on_copies(place.0) != Room::Enough {
+                let bytes = request.key.len() + value.len();
+                *written.get_or_insert(0) += bytes;
+                if node.clients.tracker.is_wanted() || node.room_on_copies(place.0, bytes) != Room::Enough {
                     return 0;
                 }
             }

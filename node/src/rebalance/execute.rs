@@ -18,13 +18,13 @@ use tokio::task::JoinHandle;
 
 use super::plan::{self, Task};
 use super::silence::{Seen, Silences};
-use super::streams::Streams;
+use super::streams::{Stream, Streams};
 use crate::env::Tick;
 use crate::node::Node;
 use crate::replication::copies::PeerCopy;
-use crate::replication::link::Link;
 use crate::replication::primary::{Offer, Offered, Settlement, Waits};
 use crate::replication::transition::LinkBook;
+use crate::store::limit::Room;
 use crate::store::{Partition, Role};
 use korum_raft::ProposeError;
 
@@ -57,6 +57,7 @@ struct Rebalancer {
     /// What the map of this epoch asks for.
     planned: Epoch,
     missing: BTreeMap<PartitionId, Vec<Task>>,
+    growing: BTreeSet<NodeId>,
     cutover: Option<JoinHandle<()>>,
     /// When the last one was seen under way.
     cutover_at: Tick,
@@ -64,6 +65,8 @@ struct Rebalancer {
     silences: Silences,
     /// Partitions of which a copy is under way, at the last look.
     busy: BTreeSet<PartitionId>,
+    /// Nodes that had no room for their copies, at the last look at all partitions.
+    full: BTreeSet<NodeId>,
     /// When all partitions were looked at, and in which membership epoch.
     looked_at_all: Tick,
     membership_epoch: Epoch,
@@ -77,11 +80,13 @@ struct Found {
     /// Partitions of which a copy is under way.
     busy: BTreeSet<PartitionId>,
     /// Copies that wait for a repair or a chunk.
-    waiting: Vec<(PartitionId, Arc<Link>)>,
+    waiting: Vec<Stream>,
     /// The same, where clients wait for them: they go first.
-    awaited: Vec<(PartitionId, Arc<Link>)>,
+    awaited: Vec<Stream>,
     /// Partitions that are being brought to each node.
     under_way: BTreeMap<NodeId, usize>,
+    /// Nodes that have no room for their copies. Those are not under way, so that repairs do not wait behind them.
+    full: BTreeSet<NodeId>,
     /// Cutovers that were proposed and have no outcome: their partitions may be frozen.
     open: Vec<Task>,
     ready: Vec<Task>,
@@ -95,11 +100,13 @@ pub async fn run(node: Arc<Node>) {
         node: Arc::clone(&node),
         planned: Epoch(0),
         missing: BTreeMap::new(),
+        growing: BTreeSet::new(),
         cutover: None,
         cutover_at: Tick::default(),
         drop: None,
         silences: Silences::default(),
         busy: BTreeSet::new(),
+        full: BTreeSet::new(),
         looked_at_all: Tick::default(),
         membership_epoch: Epoch(0),
     };
@@ -136,9 +143,10 @@ impl Rebalancer {
         if is_for_all {
             (self.looked_at_all, self.membership_epoch) = (now, view.map.membership_epoch);
             (0..self.node.store().len() as PartitionId)
-                .for_each(|id| self.look_at(id, &view, &stalled, &mut found));
+                .for_each(|id| self.look_at(id, &view, &stalled, now, &mut found));
+            self.tell_of_full(std::mem::take(&mut found.full));
         } else {
-            self.busy.iter().for_each(|&id| self.look_at(id, &view, &stalled, &mut found));
+            self.busy.iter().for_each(|&id| self.look_at(id, &view, &stalled, now, &mut found));
         }
         self.begin_copies(&mut found);
         self.busy = found.busy;
@@ -167,6 +175,7 @@ impl Rebalancer {
     fn plan(&mut self, view: &View) {
         if self.planned != view.map.epoch {
             self.planned = view.map.epoch;
+            self.growing = plan::growing(view);
             self.missing.clear();
             for task in plan::tasks(view, self.node.id()) {
                 if task.already_holds {
@@ -201,7 +210,7 @@ impl Rebalancer {
         }
     }
 
-    fn look_at(&self, id: PartitionId, view: &View, stalled: &[NodeId], found: &mut Found) {
+    fn look_at(&self, id: PartitionId, view: &View, stalled: &[NodeId], now: Tick, found: &mut Found) {
         if !self.node.store().is_served(id) {
             return;
         }
@@ -215,7 +224,7 @@ impl Rebalancer {
             return;
         };
         held.spare_the_count();
-        let Partition { role: Role::Primary(primary), history, .. } = &mut *held else { return };
+        let Partition { role: Role::Primary(primary), history, keyspace, .. } = &mut *held else { return };
         let era = primary.era;
         if era != view.row(id).era {
             // Its map is about to come in force.
@@ -234,8 +243,14 @@ impl Rebalancer {
         }
         for copy in primary.copies.iter() {
             if let Some(link) = copy.link().filter(|_| copy.is_catching_up()) {
+                let needs_room =
+                    self.growing.contains(&copy.node) && copy.may_wait_for_room() && !keyspace.is_empty();
+                if needs_room && matches!(self.node.limit.peers.room_for_copy(link, now), Room::None(_)) {
+                    found.full.insert(copy.node);
+                    continue;
+                }
                 let queue = if copy.is_required { &mut found.awaited } else { &mut found.waiting };
-                queue.push((id, Arc::clone(link)));
+                queue.push(Stream { partition: id, link: Arc::clone(link), needs_room });
                 found.busy.insert(id);
             }
             if let Some(task) = tasks.iter().find(|task| task.target == copy.node) {
@@ -260,6 +275,16 @@ impl Rebalancer {
                 });
             }
         }
+    }
+
+    fn tell_of_full(&mut self, full: BTreeSet<NodeId>) {
+        for peer in full.difference(&self.full) {
+            tracing::warn!(
+                ?peer,
+                "copies wait for a node that has no room for them: raise its maxmemory, add a node, or delete keys"
+            );
+        }
+        self.full = full;
     }
 
     /// Peers that owe acknowledgements and have been silent for too long.

@@ -1,6 +1,7 @@
 //! Copies that wait for their next chunk.
 //!
-//! For: sending a little at a time, as far as throttle and windows allow, without a look at any other partition.
+//! For: sending a little at a time, as far as throttle, windows and the memory of targets allow, without a look at any
+//! other partition.
 //! Not here: finding those that wait (`execute`), what a chunk is (`replication::primary`).
 
 use std::sync::Arc;
@@ -13,17 +14,27 @@ use super::window::Window;
 use crate::node::Node;
 use crate::replication::copies::PeerCopy;
 use crate::replication::link::Link;
+use crate::store::limit::Room;
 use crate::store::{Partition, Role};
 
 /// Bytes of chunks that are read before a pause: a fraction of a millisecond of work, here and at the target.
 const SLICE_BYTES: usize = 64 << 10;
 
+/// A copy that waits for a repair or a chunk.
+pub struct Stream {
+    /// Of which.
+    pub partition: PartitionId,
+    /// To its node.
+    pub link: Arc<Link>,
+    /// Nothing is sent while that has no room.
+    pub needs_room: bool,
+}
+
 /// All streams of a node.
 pub struct Streams {
     throttle: Throttle,
     window: Window,
-    /// Each copy by its partition and the link to its node.
-    waiting: Vec<(PartitionId, Arc<Link>)>,
+    waiting: Vec<Stream>,
 }
 
 impl Streams {
@@ -35,7 +46,7 @@ impl Streams {
     }
 
     /// These wait, and no others; the first are served first.
-    pub fn replace(&mut self, waiting: Vec<(PartitionId, Arc<Link>)>) {
+    pub fn replace(&mut self, waiting: Vec<Stream>) {
         self.window.forget_broken();
         self.waiting = waiting;
     }
@@ -56,10 +67,14 @@ impl Streams {
     pub fn send_slice(&mut self, node: &Node) {
         let config = node.config();
         self.throttle.limit(config.rebalance.bytes_per_second);
-        self.throttle.refill(node.clock().now());
+        let now = node.clock().now();
+        self.throttle.refill(now);
         let mut bytes = 0;
-        self.waiting.retain(|(id, link)| {
+        self.waiting.retain(|Stream { partition: id, link, needs_room }| {
             if bytes >= SLICE_BYTES || !self.throttle.has_room() || !self.window.has_room(link) {
+                return true;
+            }
+            if *needs_room && node.limit.peers.room_for_copy(link, now) != Room::Enough {
                 return true;
             }
             let Some(mut held) = node.store().try_lock(*id) else { return true };

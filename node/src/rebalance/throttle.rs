@@ -2,7 +2,6 @@
 //!
 //! For: bytes per second over all streams of this node, as a bucket that fills with time.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use crate::env::Tick;
@@ -14,7 +13,7 @@ const BURST: Duration = Duration::from_millis(20);
 /// A bucket of bytes.
 pub struct Throttle {
     bytes_per_second: u64,
-    left: Cell<i64>,
+    left: i64,
     filled: Tick,
 }
 
@@ -22,9 +21,8 @@ impl Throttle {
     /// A full bucket; 0 sets no limit.
     #[must_use]
     pub fn new(bytes_per_second: u64, now: Tick) -> Self {
-        let mut throttle = Self { bytes_per_second, left: Cell::new(0), filled: now };
-        throttle.left.set(throttle.capacity());
-        throttle.filled = now;
+        let mut throttle = Self { bytes_per_second, left: 0, filled: now };
+        throttle.left = throttle.capacity();
         throttle
     }
 
@@ -32,7 +30,7 @@ impl Throttle {
     pub fn limit(&mut self, bytes_per_second: u64) {
         if self.bytes_per_second != bytes_per_second {
             self.bytes_per_second = bytes_per_second;
-            self.left.set(self.left.get().min(self.capacity()));
+            self.left = self.left.min(self.capacity());
         }
     }
 
@@ -45,7 +43,7 @@ impl Throttle {
         let brought = u128::from(self.bytes_per_second) * now.since(self.filled).as_nanos() / 1_000_000_000;
         if brought > 0 {
             let brought = i64::try_from(brought).unwrap_or(i64::MAX);
-            self.left.set(self.left.get().saturating_add(brought).min(self.capacity()));
+            self.left = self.left.saturating_add(brought).min(self.capacity());
             self.filled = now;
         }
     }
@@ -53,21 +51,21 @@ impl Throttle {
     /// May anything be sent now? What is then sent may go over; the debt is paid first.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        self.bytes_per_second == 0 || self.left.get() > 0
+        self.bytes_per_second == 0 || self.left > 0
     }
 
     /// How long it takes until something may be sent.
     #[must_use]
     pub fn wait(&self) -> Duration {
-        let owed = if self.has_room() { 0 } else { 1 - self.left.get() };
+        let owed = if self.has_room() { 0 } else { 1 - self.left };
         Duration::from_nanos(
             (owed.unsigned_abs() * 1_000_000_000).checked_div(self.bytes_per_second).unwrap_or(0),
         )
     }
 
     /// So many bytes were sent.
-    pub fn take(&self, bytes: usize) {
-        self.left.set(self.left.get() - i64::try_from(bytes).unwrap_or(i64::MAX));
+    pub fn take(&mut self, bytes: usize) {
+        self.left -= i64::try_from(bytes).unwrap_or(i64::MAX);
     }
 }
 
@@ -93,7 +91,7 @@ mod tests {
 
     #[test]
     fn no_limit_never_refuses() {
-        let throttle = Throttle::new(0, Tick(0));
+        let mut throttle = Throttle::new(0, Tick(0));
         throttle.take(1 << 40);
         assert!(throttle.has_room());
     }

@@ -4,7 +4,6 @@
 //! them, and clients wait for those: so a target that is slow to apply is sent little at a time.
 //! Not here: bytes per second (`throttle`).
 
-use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ const WINDOW_BYTES: usize = 128 << 10;
 /// What is under way to each target.
 #[derive(Default)]
 pub struct Window {
-    by_target: RefCell<HashMap<NodeId, UnderWay>>,
+    by_target: HashMap<NodeId, UnderWay>,
 }
 
 struct UnderWay {
@@ -29,32 +28,30 @@ struct UnderWay {
 
 impl Window {
     /// May another chunk be sent on this link? One that is sent then may go over.
-    pub fn has_room(&self, link: &Arc<Link>) -> bool {
-        self.with(link, |chunks| {
-            chunks.retain(|(place, _)| !link.has_acknowledged(*place));
-            chunks.iter().map(|(_, bytes)| bytes).sum::<usize>() < WINDOW_BYTES
-        })
+    pub fn has_room(&mut self, link: &Arc<Link>) -> bool {
+        let chunks = self.chunks(link);
+        chunks.retain(|(place, _)| !link.has_acknowledged(*place));
+        chunks.iter().map(|(_, bytes)| bytes).sum::<usize>() < WINDOW_BYTES
     }
 
     /// A chunk of so many bytes was sent.
-    pub fn add(&self, link: &Arc<Link>, place: Place, bytes: usize) {
-        self.with(link, |chunks| chunks.push((place, bytes)));
+    pub fn add(&mut self, link: &Arc<Link>, place: Place, bytes: usize) {
+        self.chunks(link).push((place, bytes));
     }
 
     /// Lets go of links that are broken.
-    pub fn forget_broken(&self) {
-        self.by_target.borrow_mut().retain(|_, under_way| !under_way.link.is_broken());
+    pub fn forget_broken(&mut self) {
+        self.by_target.retain(|_, under_way| !under_way.link.is_broken());
     }
 
     /// What is under way on this link; whatever was on an earlier one to the same node is not any more.
-    fn with<T>(&self, link: &Arc<Link>, work: impl FnOnce(&mut Vec<(Place, usize)>) -> T) -> T {
+    fn chunks(&mut self, link: &Arc<Link>) -> &mut Vec<(Place, usize)> {
         let fresh = || UnderWay { link: Arc::clone(link), chunks: Vec::new() };
-        let mut by_target = self.by_target.borrow_mut();
-        let under_way = by_target.entry(link.peer).or_insert_with(fresh);
+        let under_way = self.by_target.entry(link.peer).or_insert_with(fresh);
         if !Arc::ptr_eq(&under_way.link, link) {
             *under_way = fresh();
         }
-        work(&mut under_way.chunks)
+        &mut under_way.chunks
     }
 }
 
@@ -85,7 +82,7 @@ mod tests {
     #[test]
     fn a_window_opens_with_acknowledgements_and_with_a_new_link() {
         let link = || Arc::new(Link::new(NodeId(7), Incarnation(1)));
-        let (first, window) = (link(), Window::default());
+        let (first, mut window) = (link(), Window::default());
         let (one, two) = (sent(&first), sent(&first));
         window.add(&first, one, WINDOW_BYTES - 1);
         assert!(window.has_room(&first), "a byte is left");

@@ -80,6 +80,8 @@ pub struct PeerCopy {
     pub proposed: Option<Epoch>,
     /// Everything that was ever to be acknowledged by it was, before the link broke.
     pub is_clean: bool,
+    /// Its node had nothing to build on when it was last asked.
+    pub is_new: bool,
     /// How far it is.
     pub stage: Stage,
 }
@@ -132,6 +134,7 @@ impl PeerCopy {
             is_required: is_holder,
             proposed: None,
             is_clean: false,
+            is_new: false,
             stage: Stage::Unlinked,
         }
     }
@@ -171,6 +174,20 @@ impl PeerCopy {
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         matches!(self.stage, Stage::Behind { .. } | Stage::Streaming { .. })
+    }
+
+    /// May it wait until its node has room? Not if clients wait for it, nor if it replaces an old copy, which may be what
+    /// takes the room.
+    #[must_use]
+    pub fn may_wait_for_room(&self) -> bool {
+        self.is_new && !self.is_required
+    }
+
+    /// It is new, and its first chunk is still to come.
+    #[must_use]
+    pub fn is_unsent(&self) -> bool {
+        self.is_new
+            && matches!(self.stage, Stage::Streaming { next, parts: None, .. } if next == HashPosition::START)
     }
 
     /// Takes a fresh connection: asks how far the copy has come, beside this one's `history`.

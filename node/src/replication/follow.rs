@@ -125,7 +125,7 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
                 None
             }
             _ = signs_of_life.tick() => {
-                is_due = aside.is_busy() || node.shortage().is_some();
+                is_due = aside.is_busy() || node.shortage(sender).is_some();
                 None
             }
             _ = still_short.tick(), if was_short => {
@@ -139,21 +139,24 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
             match frame.kind {
                 MESSAGES => {
                     let applying = apply_frame(node, sender, turn, frame.body);
-                    let applied = with_signs_of_life(node, applying, &mut connection.writer, last).await?;
+                    let applied =
+                        with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
                     last.small = applied.told(&mut compared);
                     is_due = true;
                 }
                 // In its order here as well, since nothing before it is under way; and a client waits for it.
                 LARGE_MESSAGES if !aside.is_busy() && is_short_write(&frame.body) => {
                     let applying = apply_frame(node, sender, turn, frame.body);
-                    let applied = with_signs_of_life(node, applying, &mut connection.writer, last).await?;
+                    let applied =
+                        with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
                     last.large = applied.told(&mut compared);
                     is_due = true;
                 }
                 LARGE_MESSAGES => {
                     while aside.is_full() {
                         let applied =
-                            with_signs_of_life(node, aside.applied(), &mut connection.writer, last).await?;
+                            with_signs_of_life(node, sender, aside.applied(), &mut connection.writer, last)
+                                .await?;
                         last.large = applied.told(&mut compared);
                         is_due = true;
                     }
@@ -168,7 +171,7 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
             is_due = true;
         }
         if is_due {
-            was_short = answer(node, &mut connection.writer, last, compared).await.map_err(text)?;
+            was_short = answer(node, sender, &mut connection.writer, last, compared).await.map_err(text)?;
         }
     }
 }
@@ -176,11 +179,12 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
 /// Tells the peer how far this node has come; true if it has no room for more.
 async fn answer(
     node: &Node,
+    sender: NodeId,
     writer: &mut FrameWriter,
     acknowledged: Acknowledged,
     compared: Vec<Compared>,
 ) -> Result<bool, PeerError> {
-    let answer = Answer { acknowledged, shortage: node.shortage(), compared };
+    let answer = Answer { acknowledged, shortage: node.shortage(sender), compared };
     writer.send(ANSWER, &answer.encode(writer.version())).await?;
     Ok(answer.shortage.is_some() && writer.version() >= SHORTAGE_SINCE)
 }
@@ -188,6 +192,7 @@ async fn answer(
 /// Waits for a frame to be applied, and tells the peer meanwhile that this node is at work.
 async fn with_signs_of_life(
     node: &Node,
+    sender: NodeId,
     applying: impl Future<Output = Result<Applied, String>>,
     writer: &mut FrameWriter,
     last: Acknowledged,
@@ -198,7 +203,7 @@ async fn with_signs_of_life(
             biased;
             applied = &mut applying => return applied,
             () = tokio::time::sleep(SIGN_OF_LIFE) => {
-                answer(node, writer, last, Vec::new()).await.map_err(|error| error.to_string())?;
+                answer(node, sender, writer, last, Vec::new()).await.map_err(|error| error.to_string())?;
             }
         }
     }

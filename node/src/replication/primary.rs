@@ -248,6 +248,7 @@ impl Primary {
         match &copy.stage {
             Stage::Comparing { link, question } if Arc::ptr_eq(link, on) && *question == answer.question => {
                 let link = Arc::clone(on);
+                copy.is_new = answer.standing.is_none();
                 copy.stage = match answer.standing {
                     Some(standing) => Stage::Behind { link, standing },
                     None => Stage::Streaming { link, next: HashPosition::START, parts: None },

@@ -20,6 +20,10 @@ const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
 const PURGE_DELAY_MS: std::ffi::c_long = 100;
 /// So long when there is little memory left. Most of what is given back is asked for again, and has to be filled with zeros.
 const PURGE_DELAY_SHORT_MS: std::ffi::c_long = 10;
+/// How many pages with gaps a thread keeps for itself, of each size (`page_max_reclaim` in mimalloc.h, version 3).
+const PAGES_KEPT: mi_option_t = 41;
+/// So many: enough that most of what a thread frees needs no atomic operation.
+const PAGES_KEPT_MAX: std::ffi::c_long = 8;
 
 /// Longer allocations have a space of their own, bytes: up to this length mimalloc fills its pages of 64 KiB with
 /// them, or nearly.
@@ -121,6 +125,14 @@ pub fn tidy() {
     unsafe { mi_collect(false) }
 }
 
+/// Lets any thread fill the gaps that another one leaves. Else `gather` copies into fresh pages, and a fifth more is
+/// resident until it has emptied the old ones.
+#[expect(unsafe_code, reason = "no crate has a safe face for it")]
+pub fn share_gaps() {
+    // SAFETY: it writes a number that the allocator reads when it needs it.
+    unsafe { mi_option_set(PAGES_KEPT, PAGES_KEPT_MAX) }
+}
+
 /// Has pages that are free given to the system soon, or very soon.
 #[expect(unsafe_code, reason = "no crate has a safe face for it")]
 pub fn purge_soon(is_pressing: bool) {
@@ -135,9 +147,11 @@ mod tests {
 
     #[test]
     #[expect(unsafe_code, reason = "see above")]
-    fn the_option_is_the_one_that_is_meant() {
+    fn the_options_are_those_that_are_meant() {
         // SAFETY: it reads a number.
-        let delay_ms = unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) };
+        let get = |option| unsafe { libmimalloc_sys::mi_option_get(option) };
+        let (delay_ms, kept) = (get(PURGE_DELAY), [PAGES_KEPT, PAGES_KEPT + 1].map(get));
+        assert!([[-1, 32], [PAGES_KEPT_MAX, 32]].contains(&kept), "{kept:?}");
         assert!([1000, PURGE_DELAY_MS, PURGE_DELAY_SHORT_MS].contains(&delay_ms), "{delay_ms}");
     }
 

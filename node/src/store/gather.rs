@@ -28,8 +28,6 @@ use crate::node::Node;
 
 /// Allocations looked at under one lock: some hundred microseconds.
 const LOOKS: usize = 4096;
-/// The same while memory is not short: about as long as a request takes, which may wait for the processor meanwhile.
-const LOOKS_AT_LEISURE: usize = 512;
 /// Bytes that are copied in about the time of a look.
 const LOOK_BYTES: usize = 512;
 /// Pause behind each lock, in which others have the processor, unless memory is short and much is wasted.
@@ -44,8 +42,10 @@ const WASTE_STEP: u64 = 16;
 /// What an allocator can give back or use for other sizes: that much, as a power of two. (A page of mimalloc, or a part of
 /// one with large blocks.)
 const PAGE_BITS: u32 = 16;
-/// A page of which less is used is to be left, bytes.
-const FULL_BYTES: usize = (1 << PAGE_BITS) / 4 * 3;
+/// A page of which less is used is to be left, bytes. Eviction thins all pages out alike, so nothing is given back until
+/// they have lost the rest: with a quarter that is more than a node may be above its limit. And from there on mimalloc
+/// offers their gaps to all threads.
+const FULL_BYTES: usize = (1 << PAGE_BITS) / 8 * 7;
 
 /// Looks at allocations, as many as its time allows: first to count what is used of each page, then to move what stands
 /// in pages that are hardly used.
@@ -226,6 +226,7 @@ impl Cursor {
 
 /// Gathers whenever that gives memory back. Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
+    allocator::share_gaps();
     let (mut again, mut took) = (Again::new(node.clock().now()), PAUSE);
     loop {
         node.limit.wasteful().await;
@@ -254,9 +255,8 @@ async fn round(node: &Node) {
         for id in 0..node.store().len() {
             let mut cursor = Cursor::START;
             while !step(node, id as PartitionId, &mut cursor, &mut mover) {
-                let is_short = node.is_half_full();
-                mover.left = if is_short { LOOKS } else { LOOKS_AT_LEISURE };
-                if is_short && node.limit.waste() > WASTE_MUCH {
+                mover.left = LOOKS;
+                if node.is_half_full() && node.limit.waste() > WASTE_MUCH {
                     tokio::task::yield_now().await;
                 } else {
                     tokio::time::sleep(PAUSE).await;

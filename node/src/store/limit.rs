@@ -2,7 +2,7 @@
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`swell`), room on this node (`here`) and on
-//! those that have copies (`peers`), making it (`evictor`), which keys go (`evict`).
+//! those that have copies (`peers`), who gives how much (`shares`), making it (`evictor`), which keys go (`evict`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
@@ -15,7 +15,9 @@
 pub mod again;
 mod evictor;
 mod here;
+mod pages;
 mod peers;
+mod shares;
 mod swell;
 mod watch;
 
@@ -24,11 +26,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
+use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
 
 use self::here::Here;
 use self::peers::Peers;
+use self::shares::Shares;
 use self::swell::Swell;
 use self::watch::Watch;
 use super::evict::Policy;
@@ -61,8 +66,12 @@ const LOSS_STEP: u64 = 8;
 const OVER_MAX: u64 = 32;
 /// The part of the limit that primaries are asked for at once. Several may hear it, so what goes may be more.
 const ASKED_PART: u64 = 256;
-/// While a node has been short for less than that, other primaries may still make room there, though this one cannot.
+/// Or this part of what is too much, if that is more, as when the limit was lowered.
+const ASKED_EXCESS_PART: u64 = 16;
+/// For so long other primaries may still make room on a node, though this one cannot.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The same where any key may go, so that they surely will: less than a request may take by default.
+const PATIENCE_ALL_KEYS: Duration = Duration::from_secs(3);
 
 /// How much memory is used, and how room is made.
 pub struct Limit {
@@ -76,6 +85,7 @@ pub struct Limit {
     wasteful: Notify,
     peak: AtomicU64,
     swell: Swell,
+    shares: ArcSwap<Shares>,
     here: Here,
     /// Nodes that have copies, and too little room for them.
     pub peers: Peers,
@@ -128,6 +138,7 @@ impl Limit {
             wasteful: Notify::new(),
             peak: AtomicU64::new(0),
             swell: Swell::default(),
+            shares: ArcSwap::default(),
             here: Here::new(),
             peers: Peers::default(),
         }
@@ -210,11 +221,12 @@ impl Node {
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 
-    /// What primaries are told of this node, which has copies of their partitions.
+    /// What a primary is told of this node, which has copies of its partitions.
     #[must_use]
-    pub fn shortage(&self) -> Option<Shortage> {
+    pub fn shortage(&self, primary: NodeId) -> Option<Shortage> {
         let excess = self.excess(self.limit.here.awaited())?;
-        let bytes = excess.bytes.min(excess.limit / ASKED_PART).max(1);
+        let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
+        let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
         Some(Shortage { bytes, is_pressing: excess.is_pressing() })
     }
 
@@ -242,9 +254,9 @@ impl Node {
 
     /// The same for all other nodes that have copies of this partition, as far as they have said that there is none.
     #[inline]
-    pub fn room_on_copies(&self, id: PartitionId) -> Room {
+    pub fn room_on_copies(&self, id: PartitionId, bytes: usize) -> Room {
         if self.limit.peers.is_any_short() {
-            self.limit.peers.room(self, id, self.policy())
+            self.limit.peers.room(self, id, bytes, self.policy())
         } else {
             Room::Enough
         }
@@ -262,6 +274,10 @@ impl Node {
     }
 }
 
+fn patience(policy: Policy) -> Duration {
+    if policy.is_volatile { PATIENCE } else { PATIENCE_ALL_KEYS }
+}
+
 /// Looks at resident memory, and makes room for those that wait, and where nobody writes. Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
     let mut watch = Watch::new(node.clock().now());
@@ -270,6 +286,7 @@ pub async fn run(node: Arc<Node>) {
         let pause = watch.look(&node, looked);
         loop {
             let rest = pause.saturating_sub(node.clock().now().since(looked));
+            watch.weigh(&node, node.clock().now());
             match node.make_room() {
                 Pace::Go => tokio::task::yield_now().await,
                 Pace::Wait => tokio::time::sleep(ROUND).await,

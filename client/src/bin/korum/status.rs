@@ -99,7 +99,20 @@ pub fn text(status: &Value, paper: Paper) -> String {
         let advice = "nodes that left slow placement down; `korum compact` tidies up";
         facts.push(("advice", Cell::from(advice).painted(Paint::Warning)));
     }
+    if let Some(node) = nodes().find(|node| status["moving"] != 0 && is_overfull(node)) {
+        let advice = format!(
+            "{} has no room for more copies: raise its maxmemory, add a node, or delete keys",
+            address(node)
+        );
+        facts.push(("advice", Cell::from(advice).painted(Paint::Warning)));
+    }
     format!("{}\n{}", paper.facts(facts), table(status).text(paper))
+}
+
+/// It is further above its limit than a node that evicts usually is (the node's `store::limit::OVER_MAX`).
+fn is_overfull(node: &Value) -> bool {
+    let [used, max] = ["used_memory", "maxmemory"].map(|field| node[field].as_u64().unwrap_or(0));
+    max > 0 && used.saturating_sub(max) > max / 32
 }
 
 fn table(status: &Value) -> Table {
@@ -222,6 +235,15 @@ node      address         state   role    primary  copies     keys   memory  lag
         assert!(is_well(&status));
         status["short"] = 3.into();
         assert!(!is_well(&status));
+    }
+
+    #[test]
+    fn moves_that_wait_for_memory_are_explained() {
+        let mut status = status();
+        status["nodes"][1]["maxmemory"] = (190 << 20).into();
+        assert!(!text(&status, Paper::plain(200)).contains("advice"));
+        status["moving"] = 9.into();
+        assert!(text(&status, Paper::plain(200)).contains("127.0.0.1:7002 has no room for more copies"));
     }
 
     #[test]

@@ -29,6 +29,8 @@ const KEYS_PER_VISIT: usize = 8;
 const LOCKS: usize = 2048;
 /// So often a lock is tried. Whoever has it for longer than that runs a slow command.
 const TRIES: usize = 100;
+/// So much of what has gone beyond need counts for later, bytes: by then the room of a larger value is taken again.
+const CREDIT_MAX: u64 = 2 << 20;
 
 /// Where evicting goes on.
 pub(super) struct Evictor {
@@ -40,6 +42,8 @@ pub(super) struct Evictor {
     at: HashPosition,
     queues: Queues,
     rounds: Option<Rounds>,
+    /// What has gone beyond what was due, bytes: keys go as a whole.
+    credit: u64,
 }
 
 /// What the last round has seen.
@@ -101,6 +105,7 @@ impl Evictor {
             at: HashPosition::START,
             queues: Queues::default(),
             rounds: None,
+            credit: 0,
         }
     }
 
@@ -117,6 +122,16 @@ impl Evictor {
     /// What the last whole round since the beginning has seen.
     pub(super) fn outlook(&self) -> Option<Outlook> {
         self.rounds.as_ref()?.outlook
+    }
+
+    /// Frees so many bytes, as far as one step does; how many of them it has.
+    pub(super) fn pay(&mut self, node: &Node, policy: Policy, due: u64) -> u64 {
+        if due > self.credit {
+            self.credit += self.evict(node, policy, due - self.credit);
+        }
+        let paid = self.credit.min(due);
+        self.credit = CREDIT_MAX.min(self.credit - paid);
+        paid
     }
 
     /// Evicts until `excess` bytes are free, for a bounded time; bytes that are.
@@ -167,7 +182,7 @@ impl Evictor {
         let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
             return (Visit::NOTHING, 0);
         };
-        let is_copied = |by: NodeId| primary.copies.iter().any(|copy| copy.node == by);
+        let is_copied = |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && !copy.is_unsent());
         if !self.copied_by.is_none_or(is_copied) || keyspace.is_empty() {
             return (Visit::NOTHING, 0);
         }

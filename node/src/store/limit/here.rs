@@ -8,26 +8,22 @@
 //!
 //! What this node only has copies of, their primaries evict (`peers`). So it takes from its own keys their share of what is
 //! too much, and the rest only when the others have not made room in time: else the node that is a little fuller than they
-//! are would lose all of its keys. And who has less data of its own than its partitions should have pays less, who has more
-//! pays more: else chance would do that.
+//! are would lose all of its keys. What a write pays goes by that share too (`shares`).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
 
-use korum_protocol::map::{PartitionId, View};
 use tokio::sync::Notify;
 
 use super::evictor::Evictor;
-use super::{Excess, OUT_OF_MEMORY, PATIENCE, Pace, Room};
+use super::{Excess, OUT_OF_MEMORY, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
 use crate::node::Node;
 use crate::store::evict::Policy;
 
-/// While far too much is used, a write makes so many times the room that it takes.
-const PAYS: u64 = 2;
-/// A write pays what it takes.
-const FAIR: u64 = 1 << 10;
+/// A write makes so many times the room that it takes at most, and usually while far too much is used.
+const PAYS: f64 = 2.0;
 /// So long everything is taken to be as the last look at it has found it, as a multiple of the time that such a look took:
 /// the larger part of a processor's time is for other work.
 const TRUST: u32 = 4;
@@ -35,21 +31,19 @@ const TRUST_MIN: Duration = Duration::from_millis(100);
 const TRUST_MAX: Duration = Duration::from_secs(2);
 /// For so long after others have made no room either, they are not waited for again.
 const IN_VAIN: Duration = Duration::from_secs(10);
+/// Others are waited for anew whenever this part of what was too much has gone.
+const PROGRESS_PART: u64 = 4;
 
 pub(super) struct Here {
     /// The most that a write brings that waits, bytes.
     awaited: AtomicU64,
     /// There is such a write.
     asked: Notify,
-    /// How much of what a write takes it pays, 1/1024.
-    price: AtomicU64,
     work: Mutex<Work>,
 }
 
 struct Work {
     evictor: Evictor,
-    /// What has gone beyond what writes had to pay, bytes: keys go as a whole.
-    credit: u64,
     search: Option<Search>,
     spent: Option<Spent>,
 }
@@ -58,8 +52,11 @@ struct Work {
 #[derive(Clone, Copy)]
 struct Search {
     since: Tick,
+    /// When what is too much last became clearly less, and its bytes then.
+    progressed: Tick,
+    excess: u64,
     policy: Policy,
-    /// Of what part of its copies this node is the primary.
+    /// Of what part of its data this node is the primary.
     own: f64,
     /// What has gone of that, bytes.
     freed: u64,
@@ -77,15 +74,14 @@ struct Spent {
 
 impl Here {
     pub(super) fn new() -> Self {
-        let work = Work { evictor: Evictor::new(None), credit: 0, search: None, spent: None };
-        let price = AtomicU64::new(FAIR);
-        Self { awaited: AtomicU64::new(0), asked: Notify::new(), price, work: Mutex::new(work) }
+        let work = Work { evictor: Evictor::new(None), search: None, spent: None };
+        Self { awaited: AtomicU64::new(0), asked: Notify::new(), work: Mutex::new(work) }
     }
 
     /// Whether there is room for a write of so many bytes, with which so many are too many: makes some, for a bounded time.
     pub(super) fn room(&self, node: &Node, policy: Policy, bytes: usize, excess: Excess) -> Room {
         // Nothing that may go could make up for it.
-        if excess.bytes > node.store().counted_bytes() {
+        if node.limit.used(0, excess.limit) + bytes as u64 > excess.limit {
             return Room::None(OUT_OF_MEMORY);
         }
         let mut work = match self.work.try_lock() {
@@ -95,16 +91,22 @@ impl Here {
             Err(TryLockError::WouldBlock) if !excess.is_pressing() => return Room::Enough,
             Err(TryLockError::WouldBlock) => self.lock(),
         };
+        let shares = node.limit.shares.load();
         match work.spent {
             Some(spent) if spent.policy == policy && is_too_little(spent.left, excess.bytes) => {
+                // A little too much is for the other primaries to mend.
+                if !excess.is_pressing() && shares.part(node.id()) < 1.0 {
+                    return Room::Enough;
+                }
                 if node.clock().now() < spent.until {
                     return Room::None(OUT_OF_MEMORY);
                 }
             }
             _ => {
-                let price = if excess.is_pressing() { PAYS * FAIR } else { self.price.load(Relaxed) };
-                let due = excess.bytes.min(bytes as u64 * price / FAIR);
-                if work.pay(node, policy, due) || !excess.is_pressing() {
+                let price = shares.price(node.id());
+                let price = if excess.is_pressing() { (PAYS * price).max(1.0) } else { price };
+                let due = excess.bytes.min((bytes as f64 * price.min(PAYS)) as u64);
+                if work.evictor.pay(node, policy, due) == due || !excess.is_pressing() {
                     return Room::Enough;
                 }
             }
@@ -113,30 +115,6 @@ impl Here {
         self.awaited.fetch_max(bytes.max(1) as u64, Relaxed);
         self.asked.notify_one();
         Room::Later
-    }
-
-    /// What this node evicts for another one that is short of so much, while that is not pressing.
-    pub(super) fn part_of(&self, short: u64) -> u64 {
-        (short * self.price.load(Relaxed).min(FAIR) / FAIR).max(1)
-    }
-
-    /// Sets the price by what this node has: to be called now and then.
-    pub(super) fn weigh(&self, node: &Node) {
-        let view = node.view();
-        let (fair_part, mut own, mut all) = (own_part(node, &view), 0, 0);
-        if fair_part >= 1.0 {
-            return self.price.store(FAIR, Relaxed);
-        }
-        for (id, row) in view.table.rows.iter().enumerate() {
-            // Of what a slow command holds, as of others, little depends.
-            let Some(held) = node.store().try_lock(id as PartitionId) else { continue };
-            let bytes = held.keyspace.memory_bytes();
-            own += if row.primary == Some(node.id()) { bytes } else { 0 };
-            all += bytes;
-        }
-        let part = own as f64 / all.max(1) as f64 / fair_part.max(f64::MIN_POSITIVE);
-        let price = (part * part).min(PAYS as f64) * FAIR as f64;
-        self.price.store(price as u64, Relaxed);
     }
 
     /// The most that a write brings that waits, bytes.
@@ -163,16 +141,27 @@ impl Here {
             Some(search) if search.policy == policy => search,
             _ => {
                 work.evictor.begin();
-                Search { since: now, policy, own: own_part(node, &node.view()), freed: 0 }
+                Search {
+                    since: now,
+                    progressed: now,
+                    excess: excess.bytes,
+                    policy,
+                    own: node.limit.shares.load().part(node.id()),
+                    freed: 0,
+                }
             }
         };
-        if search.own < 1.0 && awaited == 0 && !excess.is_pressing() {
+        if search.own < 1.0 && !excess.is_pressing() {
             // Writes pay for themselves, here and at the others.
+            work.spent = work.spent.filter(|spent| search.freed <= spent.left);
             self.end(node, &mut work);
             return Pace::Done;
         }
+        if excess.bytes < search.excess - search.excess / PROGRESS_PART {
+            (search.progressed, search.excess) = (now, excess.bytes);
+        }
         let may_wait = search.own < 1.0
-            && now.since(search.since) < PATIENCE
+            && now.since(search.progressed) < patience(policy)
             && work.spent.is_none_or(|spent| now.since(spent.until) >= IN_VAIN);
         let due = if may_wait { search.due(excess.bytes) } else { excess.bytes };
         let freed = work.evictor.evict(node, policy, due);
@@ -215,34 +204,11 @@ impl Here {
     }
 }
 
-impl Work {
-    /// Frees so many bytes for a write, if that takes only a step; true if it has.
-    fn pay(&mut self, node: &Node, policy: Policy, due: u64) -> bool {
-        if let Some(rest) = due.checked_sub(self.credit).filter(|rest| *rest > 0) {
-            self.credit += self.evictor.evict(node, policy, rest);
-        }
-        let is_paid = self.credit >= due;
-        self.credit = self.credit.saturating_sub(due);
-        is_paid
-    }
-}
-
 impl Search {
     /// What this node's own keys still owe, with so much too much, bytes.
     fn due(&self, excess: u64) -> u64 {
         (((excess + self.freed) as f64 * self.own) as u64).saturating_sub(self.freed)
     }
-}
-
-/// Of what part of the copies that a node has it is the primary.
-fn own_part(node: &Node, view: &View) -> f64 {
-    let me = node.id();
-    let (mut own, mut all) = (0, 0);
-    for row in view.table.rows.iter().filter(|row| row.holders.contains(&me)) {
-        own += u32::from(row.primary == Some(me));
-        all += 1;
-    }
-    f64::from(own) / f64::from(all.max(1))
 }
 
 /// If so many bytes may go, others surely stay too many. Keys take somewhat more than their entries.

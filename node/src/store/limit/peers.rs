@@ -5,11 +5,13 @@
 //! Not here: when a node is short itself (`limit`), how room is made (`evictor`).
 //!
 //! What a node says is old by the time it is heard. So once something was evicted for it, nothing counts that it said before
-//! it had heard of that.
+//! it had heard of that. It asks for little at a time, far less than clients can write in a round trip: so while it is far
+//! above its limit each write makes room for itself too, and new copies wait.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use korum_protocol::id::NodeId;
@@ -17,7 +19,7 @@ use korum_protocol::map::PartitionId;
 
 use super::evictor::Evictor;
 use super::here::is_too_little;
-use super::{OUT_OF_MEMORY_THERE, PATIENCE, Pace, Room};
+use super::{OUT_OF_MEMORY_THERE, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
 use crate::node::Node;
 use crate::replication::link::Link;
@@ -37,8 +39,9 @@ struct Peer {
     link: Arc<Link>,
     /// What is still to go there, bytes; 0 if there is room.
     short: AtomicU64,
+    /// Its last word was that it is far above its limit.
     is_pressing: AtomicBool,
-    /// When it was heard to be short, having had room before; a [`Tick`].
+    /// Since when it says so; a [`Tick`].
     since: AtomicU64,
     work: Mutex<Work>,
 }
@@ -47,6 +50,8 @@ struct Work {
     evictor: Evictor,
     /// The last that was said there when something was evicted.
     evicted_at: Acknowledged,
+    /// Others have not made room in time: they are not waited for again until it has got what it asks for.
+    is_in_vain: bool,
 }
 
 impl Peers {
@@ -85,10 +90,11 @@ impl Peers {
     }
 
     /// Whether the nodes that have copies of a partition have room for more, or will have: makes some, for a bounded time.
-    pub fn room(&self, node: &Node, id: PartitionId, policy: Option<Policy>) -> Room {
+    pub fn room(&self, node: &Node, id: PartitionId, bytes: usize, policy: Option<Policy>) -> Room {
         let holders = node.view_guard().row(id).holders.clone();
         for peer in self.short.load().iter().filter(|peer| holders.contains(&peer.link.peer)) {
-            let room = policy.map_or(Room::None(OUT_OF_MEMORY_THERE), |policy| peer.room(node, policy));
+            let room = policy
+                .map_or(Room::None(OUT_OF_MEMORY_THERE), |policy| peer.room(node, policy, bytes as u64));
             if room != Room::Enough {
                 return room;
             }
@@ -96,13 +102,24 @@ impl Peers {
         Room::Enough
     }
 
+    /// Whether the node at the end of this link has room for a copy that it does not have yet. There is none when it has
+    /// been far above its limit for a while.
+    pub fn room_for_copy(&self, link: &Arc<Link>, now: Tick) -> Room {
+        match self.short.load().iter().find(|peer| Arc::ptr_eq(&peer.link, link) && peer.is_pressing()) {
+            None => Room::Enough,
+            Some(peer) if peer.pressing_for(now) > PATIENCE => Room::None(OUT_OF_MEMORY_THERE),
+            Some(_) => Room::Later,
+        }
+    }
+
     /// Makes room on all that have too little, for a bounded time.
     pub(super) fn make_room(&self, node: &Node, policy: Policy) -> Pace {
-        let short = self.short.load_full();
-        for peer in &*short {
-            peer.evict(node, policy, &mut peer.work.lock().unwrap_or_else(PoisonError::into_inner));
-        }
-        if short.is_empty() { Pace::Done } else { Pace::Wait }
+        let step = |peer: &Arc<Peer>| {
+            let freed =
+                peer.evict(node, policy, &mut peer.work.lock().unwrap_or_else(PoisonError::into_inner));
+            if freed > 0 && peer.is_pressing() { Pace::Go } else { Pace::Wait }
+        };
+        self.short.load_full().iter().map(step).max().unwrap_or(Pace::Done)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Arc<Peer>>> {
@@ -110,7 +127,8 @@ impl Peers {
     }
 
     fn count(&self, by_node: &HashMap<NodeId, Arc<Peer>>) {
-        let short: Vec<_> = by_node.values().filter(|peer| peer.is_short()).cloned().collect();
+        let short: Vec<_> =
+            by_node.values().filter(|peer| peer.is_short() || peer.is_pressing()).cloned().collect();
         self.is_any_short.store(!short.is_empty(), Relaxed);
         self.short.store(Arc::new(short));
     }
@@ -118,7 +136,11 @@ impl Peers {
 
 impl Peer {
     fn new(link: &Arc<Link>) -> Self {
-        let work = Work { evictor: Evictor::new(Some(link.peer)), evicted_at: Acknowledged::default() };
+        let work = Work {
+            evictor: Evictor::new(Some(link.peer)),
+            evicted_at: Acknowledged::default(),
+            is_in_vain: false,
+        };
         Self {
             link: Arc::clone(link),
             short: AtomicU64::new(0),
@@ -132,56 +154,60 @@ impl Peer {
         self.short.load(Relaxed) > 0
     }
 
+    fn is_pressing(&self) -> bool {
+        self.is_pressing.load(Relaxed)
+    }
+
+    fn pressing_for(&self, now: Tick) -> Duration {
+        if self.is_pressing() { now.since(Tick(self.since.load(Relaxed))) } else { Duration::ZERO }
+    }
+
     fn heard(&self, acknowledged: Acknowledged, shortage: Option<Shortage>, now: Tick) {
-        let Some(Shortage { bytes, is_pressing }) = shortage else { return self.short.store(0, Relaxed) };
+        if !self.is_pressing() {
+            self.since.store(now.0, Relaxed);
+        }
+        self.is_pressing.store(shortage.is_some_and(|it| it.is_pressing), Relaxed);
+        let Some(Shortage { bytes, .. }) = shortage else { return self.short.store(0, Relaxed) };
         // While something is being evicted for it, what it says is old.
         if let Ok(mut work) = self.work.try_lock()
             && acknowledged.covers(work.evicted_at)
         {
             if !self.is_short() {
-                self.since.store(now.0, Relaxed);
+                work.is_in_vain = false;
                 work.evictor.begin();
             }
             self.short.store(bytes, Relaxed);
-            self.is_pressing.store(is_pressing, Relaxed);
         }
     }
 
-    fn room(&self, node: &Node, policy: Policy) -> Room {
-        let unless_pressing = |is_done| {
-            if is_done || !self.is_pressing.load(Relaxed) { Room::Enough } else { Room::Later }
-        };
+    fn room(&self, node: &Node, policy: Policy, bytes: u64) -> Room {
+        let is_pressing = self.is_pressing();
+        let unpaid = if is_pressing { Room::Later } else { Room::Enough };
         let mut work = match self.work.try_lock() {
             Ok(work) => work,
             Err(TryLockError::Poisoned(work)) => work.into_inner(),
             // Another worker makes room.
-            Err(TryLockError::WouldBlock) => return unless_pressing(false),
+            Err(TryLockError::WouldBlock) => return unpaid,
         };
-        if !self.is_short() {
-            return Room::Enough;
-        }
         let short = self.short.load(Relaxed);
         if work.evictor.outlook().is_some_and(|outlook| is_too_little(outlook.may_go, short)) {
-            let short_for = node.clock().now().since(Tick(self.since.load(Relaxed)));
-            return if short_for > PATIENCE {
-                Room::None(OUT_OF_MEMORY_THERE)
-            } else {
-                unless_pressing(false)
-            };
+            work.is_in_vain |= self.pressing_for(node.clock().now()) > patience(policy);
+            return if work.is_in_vain { Room::None(OUT_OF_MEMORY_THERE) } else { unpaid };
         }
         self.evict(node, policy, &mut work);
-        unless_pressing(!self.is_short())
+        if is_pressing && work.evictor.pay(node, policy, bytes) == bytes { Room::Enough } else { unpaid }
     }
 
-    fn evict(&self, node: &Node, policy: Policy, work: &mut Work) {
+    /// One step for what it has asked; bytes that have gone.
+    fn evict(&self, node: &Node, policy: Policy, work: &mut Work) -> u64 {
         let short = self.short.load(Relaxed);
-        let due = if self.is_pressing.load(Relaxed) { short } else { node.limit.here.part_of(short) };
-        let freed = work.evictor.evict(node, policy, due);
+        let freed = work.evictor.pay(node, policy, short);
         if freed > 0 {
             work.evicted_at = self.link.appended_last();
             // It may have said meanwhile that there is room.
             let _ = self.short.fetch_update(Relaxed, Relaxed, |short| Some(short.saturating_sub(freed)));
         }
+        freed
     }
 }
 
@@ -190,6 +216,26 @@ mod tests {
     use korum_protocol::id::Incarnation;
 
     use super::*;
+
+    #[test]
+    fn copies_wait_while_a_node_is_far_above_its_limit() {
+        let (peers, start) = (Peers::default(), Tick(1));
+        let [link, other] = [2, 3].map(|id| Arc::new(Link::new(NodeId(id), Incarnation(1))));
+        let says = |is_pressing: Option<bool>, now| {
+            let shortage = is_pressing.map(|is_pressing| Shortage { bytes: 9, is_pressing });
+            peers.heard(&link, Acknowledged::default(), shortage, now);
+            assert_eq!(peers.room_for_copy(&other, now), Room::Enough);
+            peers.room_for_copy(&link, now)
+        };
+        assert_eq!(says(Some(false), start), Room::Enough);
+        assert_eq!(says(Some(true), start), Room::Later);
+        assert_eq!(says(Some(true), start + 2 * PATIENCE), Room::None(OUT_OF_MEMORY_THERE));
+        // What it asked for has gone, which does not say that it was enough.
+        peers.short.load()[0].short.store(0, Relaxed);
+        peers.closed(&other);
+        assert_eq!(peers.room_for_copy(&link, start), Room::Later);
+        assert_eq!(says(None, start + 3 * PATIENCE), Room::Enough);
+    }
 
     #[test]
     fn what_was_said_before_the_last_eviction_does_not_count_nor_does_another_connection() {

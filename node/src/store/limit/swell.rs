@@ -11,7 +11,7 @@ use crate::env::Tick;
 use crate::store::allocator::{SHORT_BYTES_MAX, long_bytes};
 
 /// By this part of the limit more may be resident.
-const OVER_PART: u64 = 16;
+const OVER_PART: u64 = 20;
 /// Nothing waits for longer: then it is something else that takes the memory.
 const PATIENCE: Duration = Duration::from_millis(500);
 

@@ -1,17 +1,21 @@
 //! Looks at resident memory.
 //!
 //! For: how often, and what follows from them: what data loses to the allocator, and having it give back what is free.
+//! Also when `shares` are found anew.
 //! Not here: how that counts (`limit`), pages that are nearly free (`gather`).
 //!
 //! A client that writes a gigabyte in a second writes ten megabytes between two looks. So they are frequent where there is
 //! little room left.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::again::Again;
-use super::{DATA_MIN, LOOKS, OVER_MAX};
+use super::pages::LargePages;
+use super::shares::Shares;
+use super::{DATA_MIN, Excess, LOOKS};
 use crate::admin::process;
 use crate::env::Tick;
 use crate::net::hoard::Hoard;
@@ -30,6 +34,9 @@ const HELD_PART: u64 = 8;
 /// When more is resident than is needed, by this part of the data, threads take back what others have freed of their
 /// memory.
 const TIDY_PART: u64 = 32;
+/// After so long far above the limit all primaries give in full, unless any key may go: well before writes are
+/// refused (`PATIENCE`).
+const STUCK: Duration = Duration::from_millis(500);
 
 /// What earlier looks have seen.
 pub(super) struct Watch {
@@ -40,7 +47,10 @@ pub(super) struct Watch {
     held: u64,
     losses: VecDeque<u64>,
     tidy: Again,
+    pages: LargePages,
     weighed: Tick,
+    /// When the node was last seen not to be far above its limit.
+    at_ease: Tick,
 }
 
 impl Watch {
@@ -51,7 +61,9 @@ impl Watch {
             held: 0,
             losses: VecDeque::with_capacity(LOOKS),
             tidy: Again::new(now),
-            weighed: now,
+            pages: LargePages::new(),
+            weighed: Tick::default(),
+            at_ease: now,
         }
     }
 
@@ -76,6 +88,7 @@ impl Watch {
         if self.held <= data.max(DATA_MIN) / HELD_PART {
             node.limit.learn(resident.saturating_sub(self.held), data, &mut self.losses);
         }
+        self.pages.follow(data.saturating_sub(allocator::long_bytes()), resident, node.live.maxmemory());
         allocator::purge_soon(is_swollen);
         let over = resident.saturating_sub(self.held + node.limit.base.load(Relaxed) + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
@@ -85,10 +98,20 @@ impl Watch {
             node.executor().on_each(allocator::tidy);
         }
         node.limit.peak.fetch_max(node.used_memory(), Relaxed);
-        if now.since(self.weighed) >= LOOK
-            && node.excess((node.live.maxmemory() / OVER_MAX) as usize).is_some()
-        {
-            node.limit.here.weigh(node);
+    }
+
+    /// Finds out whose data fills the node, now and then, while it is nearly full.
+    pub(super) fn weigh(&mut self, node: &Node, now: Tick) {
+        let awaited = node.limit.here.awaited();
+        if !node.excess(awaited).is_some_and(Excess::is_pressing) {
+            self.at_ease = now;
+        }
+        let near = (node.live.maxmemory() / NEAR_PART) as usize;
+        if now.since(self.weighed) >= LOOK && node.excess(awaited + near).is_some() {
+            let mut shares = Shares::of(node);
+            shares.is_stuck =
+                now.since(self.at_ease) > STUCK && node.policy().is_none_or(|policy| policy.is_volatile);
+            node.limit.shares.store(Arc::new(shares));
             self.weighed = now;
         }
     }

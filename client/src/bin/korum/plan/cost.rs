@@ -105,7 +105,7 @@ impl Plan {
             if max > 0 && later > max {
                 let name = short(&id.to_string()).to_owned();
                 risks.push(format!(
-                    "{name} would need {}, and maxmemory is {}: keys are evicted or writes refused",
+                    "{name} would need {}, and maxmemory is {}: keys are evicted, or moves wait and writes are refused",
                     bytes(later),
                     bytes(max)
                 ));

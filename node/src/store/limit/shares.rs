@@ -1,0 +1,87 @@
+//! Whose data fills this node.
+//!
+//! For: how much each primary, this node among them, is to give of the room that is missing here.
+//! Not here: giving it (`here`, `peers`).
+//!
+//! Each primary evicts for itself, and knows nothing of how old the keys of the others are. If all gave the same, the one
+//! that is a little quicker would in the end have no key here. So whose partitions are smaller than the others gives less.
+
+use std::collections::BTreeMap;
+
+use korum_protocol::id::NodeId;
+use korum_protocol::map::PartitionId;
+
+use crate::node::Node;
+
+/// What a node held at one moment. Where nothing is known, all give the same.
+#[derive(Default)]
+pub(super) struct Shares {
+    by_primary: BTreeMap<NodeId, Tally>,
+    all: Tally,
+    /// Those who should give have not for a while: their keys may have to stay.
+    pub(super) is_stuck: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Tally {
+    partitions: usize,
+    bytes: usize,
+}
+
+impl Shares {
+    /// Takes the lock of each partition that the node has, unless it is the primary of all.
+    pub(super) fn of(node: &Node) -> Self {
+        let (view, me, mut shares) = (node.view(), node.id(), Self::default());
+        let rows = || view.table.rows.iter().enumerate().filter(|(_, row)| row.holders.contains(&me));
+        if rows().all(|(_, row)| row.primary == Some(me)) {
+            return shares;
+        }
+        for (id, row) in rows() {
+            // Of what a slow command holds, as of others, little depends.
+            if let (Some(primary), Some(held)) = (row.primary, node.store().try_lock(id as PartitionId)) {
+                shares.add(primary, held.keyspace.memory_bytes());
+            }
+        }
+        shares
+    }
+
+    fn add(&mut self, primary: NodeId, bytes: usize) {
+        for tally in [self.by_primary.entry(primary).or_default(), &mut self.all] {
+            tally.partitions += 1;
+            tally.bytes += bytes;
+        }
+    }
+
+    /// The part of the bytes that are of this primary, up to 1.
+    pub(super) fn part(&self, primary: NodeId) -> f64 {
+        let bytes = self.by_primary.get(&primary).map_or(0, |tally| tally.bytes);
+        if self.all.bytes == 0 { 1.0 } else { bytes as f64 / self.all.bytes as f64 }
+    }
+
+    /// How many times the usual this primary gives: 1 if its partitions are as large as all are on average.
+    pub(super) fn price(&self, primary: NodeId) -> f64 {
+        let Some(tally) = self.by_primary.get(&primary).filter(|_| self.all.bytes > 0) else { return 1.0 };
+        let size = self.part(primary) * self.all.partitions as f64 / tally.partitions as f64;
+        // Steep, since one primary may hear of a shortage ten times as often as another.
+        size.powi(4).max(if self.is_stuck { 1.0 } else { 0.0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whose_partitions_are_smaller_gives_less_until_the_others_fail_to() {
+        let ([small, usual, large, unknown], mut shares) = ([1, 2, 3, 4].map(NodeId), Shares::default());
+        assert_eq!((shares.part(small), shares.price(small)), (1.0, 1.0));
+        for (primary, bytes) in [(small, 50), (usual, 100), (usual, 100), (large, 150)] {
+            shares.add(primary, bytes);
+        }
+        assert_eq!([small, usual, unknown].map(|it| shares.part(it)), [0.125, 0.5, 0.0]);
+        assert_eq!([usual, unknown].map(|it| shares.price(it)), [1.0, 1.0]);
+        assert!(shares.price(small) < 0.1 && shares.price(large) > 2.0);
+        shares.is_stuck = true;
+        assert_eq!(shares.price(small), 1.0);
+    }
+}
