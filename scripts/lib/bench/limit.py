@@ -70,7 +70,8 @@ def measure(bench, options, report, case):
         memory = [fields_of(node.call("INFO", "memory")) for node in limited]
         peak, data = (100 * max(int(one[name]) for one in memory) / limit
                       for name in ("used_memory_rss_peak", "used_memory_dataset"))
-        yield [f"{case}, {size} B", peak, data, 100 * least_share(server), told["per_second"] * each / (1 << 20),
+        share = None if case == "copies" else 100 * least_share(server)  # nobody writes to the third
+        yield [f"{case}, {size} B", peak, data, share, told["per_second"] * each / (1 << 20),
                told["max_us"] / 1000, told["errors"]]
     bench.ends.pop()()
 
