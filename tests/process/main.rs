@@ -41,6 +41,7 @@ mod starting;
 mod tls;
 mod tracking;
 mod transactions;
+mod unreached;
 mod users;
 mod warm;
 

@@ -156,6 +156,17 @@ impl PeerCopy {
         if let Stage::Streaming { parts, .. } = &self.stage { *parts } else { None }
     }
 
+    /// A small write would not go to a lane that is full.
+    #[inline]
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        match &self.stage {
+            Stage::Live { link, sent, .. } => !link.is_full(link.lane_after(*sent)),
+            Stage::Streaming { link, .. } => self.is_unsent() || !link.has_full_lane(),
+            Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } => true,
+        }
+    }
+
     /// Everything sent was acknowledged.
     #[must_use]
     pub fn is_acknowledged(&self) -> bool {

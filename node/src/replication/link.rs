@@ -271,10 +271,16 @@ impl Link {
         [&self.small, &self.large].map(|track| track.pending.load(Ordering::Relaxed) as usize).iter().sum()
     }
 
-    /// A lane takes no more writes for now.
+    /// A lane takes no more writes for now. A broken link takes all, and keeps none.
     #[must_use]
     pub fn is_full(&self, lane: Lane) -> bool {
-        self.track(lane).pending.load(Ordering::Relaxed) >= OUTBOX_BYTES_MAX as u64
+        self.track(lane).pending.load(Ordering::Relaxed) >= OUTBOX_BYTES_MAX as u64 && !self.is_broken()
+    }
+
+    /// One of the two is full.
+    #[must_use]
+    pub fn has_full_lane(&self) -> bool {
+        self.is_full(Lane::Small) || self.is_full(Lane::Large)
     }
 
     /// The lane that a small message goes to whose partition's last one is at `sent`.

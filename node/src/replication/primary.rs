@@ -90,20 +90,20 @@ impl Primary {
         Self { era, frozen: None, membership_epoch, copies: Copies::default(), waiting: Waiting::default() }
     }
 
-    /// May a command be executed now? Writes need every required copy in step, with room on its link;
-    /// reads need to know that nothing unacknowledged can be seen, or what to wait for.
+    /// May a command be executed now? Writes need every required copy in step, and room on every link that they
+    /// go to; reads need to know that nothing unacknowledged can be seen, or what to wait for.
     #[must_use]
     pub fn admits(&self, is_write: bool) -> Admission {
         let is_ready = |copy: &PeerCopy| match &copy.stage {
-            Stage::Live { link, sent, .. } if !link.is_broken() => {
-                !is_write || !link.is_full(link.lane_after(*sent))
-            }
+            Stage::Live { link, .. } if !link.is_broken() => true,
             Stage::Live { link, sent, .. } => !is_write && link.has_acknowledged(*sent),
             Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } | Stage::Streaming { .. } => {
                 !is_write && copy.is_clean
             }
         };
-        let are_ready = || self.copies.iter().all(|copy| !copy.is_required || is_ready(copy));
+        let admits =
+            |copy: &PeerCopy| (!copy.is_required || is_ready(copy)) && (!is_write || copy.has_room());
+        let are_ready = || self.copies.iter().all(admits);
         if self.frozen.is_none() && (!is_write && self.copies.are_settled() || are_ready()) {
             Admission::Ready
         } else {
@@ -114,10 +114,7 @@ impl Primary {
     /// Is there room for a large write on every copy's link?
     #[must_use]
     pub fn admits_large(&self) -> bool {
-        self.copies
-            .iter()
-            .filter_map(PeerCopy::link)
-            .all(|link| link.is_broken() || !link.is_full(Lane::Large))
+        self.copies.iter().filter_map(PeerCopy::link).all(|link| !link.is_full(Lane::Large))
     }
 
     /// Numbers the effects of one command and sends them to the copies. Called under the lock under

@@ -1,0 +1,61 @@
+//! A replica that the leader hears and its primary does not reach: writes go on, and do not pile up for it.
+
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::network::Way;
+use korum_tests::harness::resp::Connection;
+use korum_tests::harness::{alone, wait};
+
+/// What a lane of a link holds, and the last write.
+const PENDING_MAX: usize = 34 << 20;
+const WRITTEN_BYTES: usize = 3 * PENDING_MAX;
+
+#[test]
+fn short_writes_do_not_pile_up_for_a_replica_that_is_not_reached() {
+    write_while_cut_off(50_000, "strong");
+}
+
+#[test]
+fn large_writes_go_on_without_a_replica_that_is_not_reached() {
+    write_while_cut_off(1 << 20, "async");
+}
+
+fn write_while_cut_off(value_bytes: usize, consistency: &str) {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(3, &["--replication", "3", "--consistency", consistency]);
+    let leader = cluster.leader().expect("a leader");
+    let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
+    let mut keys = (0..).map(|number| format!("k{number}")).filter(|key| cluster.primary_of(key) == primary);
+    let [busy, quiet] = [(); 2].map(|()| keys.next().expect("a key"));
+    let mut client = cluster.client(primary);
+    cluster.network().set_between(&[primary], &[replica], Way::Stalled);
+
+    // The last is of a partition that owes nothing, so that its copy was not dropped with the other.
+    let written = std::iter::repeat_n(&busy, WRITTEN_BYTES / value_bytes).chain([&quiet]);
+    for (number, key) in written.enumerate() {
+        let set = vec![b"SET".to_vec(), key.clone().into(), vec![b'v'; value_bytes]];
+        let replies = client.pipeline(&[set]).expect("a write");
+        assert!(replies[0].is_ok(), "write {number}: {replies:?}");
+        if number % 50 == 0 {
+            let pending = pending_bytes(&mut client);
+            assert!(pending <= PENDING_MAX, "{pending} bytes wait after write {number}");
+        }
+    }
+
+    cluster.network().heal();
+    cluster.wait_ready(PATIENCE);
+    let mut copy = cluster.cluster_port(replica);
+    assert!(copy.call("READONLY").expect("READONLY").is_ok());
+    for key in [busy, quiet] {
+        wait::until("the replica has caught up", PATIENCE, || {
+            let length = copy.call(&format!("STRLEN {key}")).expect("STRLEN");
+            if length.integer() == Some(value_bytes as i64) { Ok(()) } else { Err(format!("{length:?}")) }
+        });
+    }
+}
+
+/// The most that waits for one peer.
+fn pending_bytes(client: &mut Connection) -> usize {
+    let page = client.call("KORUM METRICS").expect("METRICS").text();
+    let lines = page.lines().filter(|line| line.starts_with("korum_replication_pending_bytes{"));
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse().ok()).max().expect("a link")
+}
