@@ -290,17 +290,28 @@ fn primaries_make_room_for_a_node_that_only_has_copies() {
 
 #[test]
 fn many_writers_of_long_values_do_not_outrun_what_a_replica_asks_for() {
+    outrun_a_replica(100_000, "strong");
+}
+
+#[test]
+fn writers_of_large_values_that_wait_for_no_replica_keep_to_its_credit() {
+    outrun_a_replica(500_000, "async");
+}
+
+fn outrun_a_replica(value_bytes: usize, consistency: &str) {
     const LIMIT: u64 = 64 << 20;
-    let cluster = Cluster::start_with(2, &["--maxmemory-policy", "allkeys-lru", "--replication", "2"]);
+    let flags = ["--maxmemory-policy", "allkeys-lru", "--replication", "2", "--consistency", consistency];
+    let cluster = Cluster::start_with(2, &flags);
     assert!(cluster.client(1).call(&format!("CONFIG SET maxmemory {LIMIT}")).expect("CONFIG").is_ok());
     let tags = (0..).map(|tag| format!("{{{tag}}}")).filter(|tag| cluster.primary_of(tag) == 0);
     let writers: Vec<_> = tags.take(8).map(|tag| (tag, cluster.client(0))).collect();
     thread::scope(|scope| {
         for (tag, mut client) in writers {
             scope.spawn(move || {
-                for round in 0..100 {
-                    let set =
-                        |at| vec![b"SET".to_vec(), format!("{tag}:{round}:{at}").into(), vec![b'v'; 100_000]];
+                for round in 0..10_000_000 / value_bytes {
+                    let set = |at| {
+                        vec![b"SET".to_vec(), format!("{tag}:{round}:{at}").into(), vec![b'v'; value_bytes]]
+                    };
                     let replies = client.pipeline(&[0, 1, 2, 3].map(set)).expect("writes");
                     assert!(replies.iter().all(Reply::is_ok), "{replies:?}");
                 }

@@ -8,8 +8,8 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use korum_protocol::id::NodeId;
+use korum_protocol::map::apply::REST_SINCE;
 use korum_protocol::map::{Liveness, Membership, NodeRecord, Row, View};
-use korum_protocol::peer::frame::VERSION;
 
 use super::json::{Object, list};
 use super::stop;
@@ -232,7 +232,7 @@ pub fn text(view: &View, state: &NodeState) -> String {
     let rows: Vec<[String; 7]> = node_rows(view, state);
     let head = ["node", "address", "zone", "weight", "state", "primary", "copies"].map(str::to_owned);
     table(&mut text, &head, &rows);
-    if map.version() < VERSION {
+    if map.version() < REST_SINCE {
         text.push_str(
             "Not all nodes have been seen with this release: a stop of all of them would lose the data.\n",
         );

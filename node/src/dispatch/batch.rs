@@ -2,8 +2,8 @@
 //!
 //! For: running what can run here at once, without an await and without an allocation for a command;
 //! remembering what has to run elsewhere or later as tasks.
-//! Not here: waiting (`finish`), putting the answer together (`assemble`), splitting (`split`), what other nodes send
-//! (`forwarded`).
+//! Not here: a command under its partition's lock (`local`), waiting (`finish`), putting the answer together (`assemble`),
+//! splitting (`split`), what other nodes send (`forwarded`).
 //!
 //! A command's reply stands in `out` from its start to the next command's start. A task's reply is
 //! put in at the task's place, or combined with the others of its command.
@@ -12,23 +12,21 @@ use std::ops::Range;
 use std::time::Duration;
 
 use korum_protocol::command::{CommandSpec, Flags, key_positions};
-use korum_protocol::id::{Epoch, Incarnation, Position};
+use korum_protocol::id::Incarnation;
 use korum_protocol::limits::KEY_BYTES_MAX;
 use korum_protocol::map::{PartitionId, View};
-use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 use rand::RngExt;
 
-use super::blocking::park::{self, Ground, Outcome, Parking};
+use super::blocking::park::{Outcome, Parking};
 use super::caller::Caller;
-use super::forwarded::is_unit;
 use super::means::Means;
 use super::parts::{Combine, CommandReply, Counted, Failure, Into, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::route::{NOT_SERVED, Port, Route, route};
-use super::{execute, functions, notable, split, track};
+use super::{execute, notable, split};
 use crate::admin::stats::Counter;
 use crate::command::{Call, Later, Looks, Names, key};
 use crate::env::Tick;
@@ -36,8 +34,7 @@ use crate::env::random::Random;
 use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::effect::Effects;
-use crate::replication::primary::{Admission, Waits};
-use crate::store::limit::Room;
+use crate::replication::primary::Waits;
 use crate::store::partition::Role;
 use crate::store::{Keyspace, Source};
 
@@ -74,6 +71,8 @@ pub struct Batch {
     pub(super) until_sampled: u32,
     /// A command asked for the weaker promise.
     has_async: bool,
+    /// It has waited for so long that it does not wait for credit any more.
+    pub(super) is_overdue: bool,
     /// Which run of this node may serve, at the last look at the clock.
     pub(super) run: Option<Incarnation>,
     /// Under whose lease the last operation was executed.
@@ -113,6 +112,7 @@ impl Batch {
             short: 0,
             until_sampled,
             has_async: false,
+            is_overdue: false,
             run: None,
             executed_by: None,
             is_confirmed: false,
@@ -138,6 +138,7 @@ impl Batch {
         self.task_bytes = 0;
         self.short = 0;
         self.has_async = false;
+        self.is_overdue = false;
         self.executed_by = None;
         self.look_at_clock(node, now);
     }
@@ -461,165 +462,6 @@ impl Batch {
         last.is_some_and(|task| matches!(&task.state, TaskState::Done(done) if done.copied() == reply))
     }
 
-    /// Runs a command on a partition of this node, for the command opened last; false, with nothing
-    /// done, if it cannot run now. Later commands on the partition then wait behind it.
-    pub(super) fn execute(
-        &mut self,
-        node: &Node,
-        partition: PartitionId,
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-        caller: Caller,
-        into: Into,
-    ) -> bool {
-        let command = self.commands.len() - 1;
-        self.execute_for(node, command, partition, spec, args, caller, into)
-    }
-
-    /// The same, for any command of the batch.
-    #[expect(clippy::too_many_arguments, reason = "the one place where a command meets its partition")]
-    pub(super) fn execute_for(
-        &mut self,
-        node: &Node,
-        command: usize,
-        id: PartitionId,
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-        caller: Caller,
-        into: Into,
-    ) -> bool {
-        if self.run.is_none() || (!self.blocked.is_empty() && self.blocked.contains(&id)) {
-            self.block(id);
-            return false;
-        }
-        // Its user's rights are of a map that is not here yet: what it runs could not be checked.
-        if caller.user != Epoch(0) && is_unit(spec.id) && node.view_guard().map.epoch < caller.user {
-            self.block(id);
-            return false;
-        }
-        if functions::must_wait(node, spec, args) {
-            self.block(id);
-            return false;
-        }
-        let is_write = spec.flags.contains(Flags::WRITE);
-        match self.room_for(node, id, spec, args) {
-            Room::Enough => self.means.is_full = false,
-            Room::Later => {
-                self.block(id);
-                return false;
-            }
-            Room::None(why) if spec.flags.contains(Flags::DENYOOM) => {
-                let out = match into {
-                    Into::Out => &mut self.out,
-                    Into::Scratch => &mut self.scratch,
-                };
-                ReplyWriter::holding(out, caller.version).error(why);
-                return true;
-            }
-            // What it runs is asked, command by command.
-            Room::None(_) => self.means.is_full = true,
-        }
-        let mut guard = node.store().lock(id);
-        let partition = &mut *guard;
-        // What it writes may be as large as what it was given.
-        let is_large = is_write && args.bytes() >= PIECE_BYTES;
-        let admitted = match &mut partition.role {
-            Role::Primary(primary) if primary.admits(true) == Admission::Ready => {
-                (!is_large || primary.admits_large()).then_some((primary, false))
-            }
-            // While a copy is away nothing may change: what has expired stays hidden only where all remove it, so
-            // whoever may meet it waits.
-            Role::Primary(primary) if !is_write && primary.admits(false) == Admission::Ready => {
-                let is_due = partition.keyspace.next_deadline().is_some_and(|due| self.means.now_ms > due);
-                (!is_due).then_some((primary, true))
-            }
-            Role::Primary(_) | Role::Replica { .. } | Role::Target { .. } | Role::Absent => None,
-        };
-        let Some((primary, is_read_only)) = admitted else {
-            drop(guard);
-            self.block(id);
-            return false;
-        };
-        let parking = self.parking.take();
-        if park::was_served(parking.as_ref(), primary, &partition.keyspace) {
-            self.parked = Some(Outcome::ServedBefore);
-            return true;
-        }
-        self.effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
-        self.effects.set_read_only(is_read_only);
-        self.means.looks.prepare(spec, caller.marks_access);
-        let out = match into {
-            Into::Out => &mut self.out,
-            Into::Scratch => &mut self.scratch,
-        };
-        let start = out.mark();
-        let reply = ReplyWriter::holding(out, caller.version);
-        let names = Names::of(&partition.keyspace.databases, caller);
-        let mut call =
-            self.means.call(node, *args, &names, &mut partition.keyspace, &mut self.effects, reply);
-        execute::run_on(spec.id, &mut call, &mut partition.history);
-        if let Some(parking) = parking {
-            let (keyspace, now_ms) = (&mut partition.keyspace, self.means.now_ms);
-            if park::is_nothing(out.copied_since(start)) {
-                self.parked = Some(parking.park(id, primary, keyspace, spec, args, caller, now_ms));
-            } else {
-                parking.note_served(spec, args, &names, keyspace, &mut self.effects);
-            }
-        }
-        let has_effects = self.effects.count() > 0;
-        let mut waited = Vec::new();
-        if is_write && has_effects && !primary.waiting.is_empty() {
-            let mut ground = Ground {
-                keyspace: &mut partition.keyspace,
-                now_ms: self.means.now_ms,
-                random: &mut self.means.random,
-                effects: &mut self.effects,
-                looks: &mut self.means.looks,
-                scripts: &node.scripts,
-            };
-            waited = park::run_waiting(primary, &mut ground);
-        }
-        if has_effects {
-            primary.replicate(id, &mut partition.history, &mut partition.keyspace, &self.effects);
-        }
-        // Under the lock, so that what happens to a key is told in its order.
-        publish::announce(node, &mut self.effects, &partition.keyspace.databases);
-        // Those who waited have changed something too, and are others.
-        track::announce(node, &mut self.effects, caller.spared.filter(|_| waited.is_empty()));
-        // A read that only removed what had expired may be done again.
-        let (is_command_write, is_write) = (is_write, is_write && has_effects);
-        if caller.is_strong {
-            primary.settlement(&mut self.waits);
-        }
-        let position = Position { era: primary.era, sequence: partition.history.sequence() };
-        self.operations.push(Operation { command, partition: id, position, is_write });
-        waited.into_iter().for_each(|one| one.answer(primary, position, self.run));
-        (self.executed_by, self.is_confirmed) = (self.run, false);
-        if !has_effects && !is_command_write {
-            guard.spare_the_count();
-        }
-        drop(guard);
-        if self.is_sampled() {
-            notable::note_keys(node, spec, args, caller.database);
-        }
-        if self.effects.has_garbage() {
-            node.discard(self.effects.take_garbage());
-        }
-        true
-    }
-
-    /// Whether there is room for what the command writes, which may be as much as it was given.
-    #[inline]
-    fn room_for(&self, node: &Node, id: PartitionId, spec: &CommandSpec, args: &Args<'_>) -> Room {
-        let may_need =
-            spec.flags.contains(Flags::WRITE) && (spec.flags.contains(Flags::DENYOOM) || is_unit(spec.id));
-        if !may_need {
-            return Room::Enough;
-        }
-        let here = node.room(args.bytes());
-        if here == Room::Enough { node.room_on_copies(id, args.bytes()) } else { here }
-    }
-
     /// Runs something that is about no keys for the opened command, here: in place of a partition it gets an empty one.
     pub(super) fn run_apart(
         &mut self,
@@ -634,11 +476,5 @@ impl Batch {
         let names = Names::of(&databases, caller);
         run(&mut self.means.call(node, *args, &names, &mut keyspace, &mut effects, reply));
         publish::announce(node, &mut effects, &databases);
-    }
-
-    fn block(&mut self, id: PartitionId) {
-        if !self.blocked.contains(&id) {
-            self.blocked.push(id);
-        }
     }
 }

@@ -31,6 +31,9 @@ pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// The first pause; each is twice as long as the one before. What another node waits for does not wake this one, and a
 /// partition that is handed over is served again after a few milliseconds.
 const LOOK_SOON: Duration = Duration::from_millis(1);
+/// For this part of its time a batch waits for credit (`replication::credit`). Those who wait have no order, and a replica
+/// that is above its limit for a moment is better than a write that fails.
+const CREDIT_PART: u32 = 3;
 
 impl Batch {
     /// Waits for everything that the batch's replies depend on. `input` holds its requests. Gives the deadline, which
@@ -60,7 +63,8 @@ impl Batch {
 
     /// Runs what is not done yet, and waits for what was done to be on every holder.
     async fn run_tasks(&mut self, node: &Arc<Node>, input: &[u8], mut deadline: Tick) -> Tick {
-        let patience = deadline.since(node.clock().now());
+        let began = node.clock().now();
+        let patience = deadline.since(began);
         let mut pause = LOOK_SOON;
         loop {
             self.confirm(node);
@@ -84,6 +88,7 @@ impl Batch {
                 node.changed_within(pause).await;
                 pause = (2 * pause).min(LOOK_AGAIN);
             }
+            self.is_overdue = node.clock().now().since(began) > patience / CREDIT_PART;
             self.run_pending(node, input);
         }
         self.write_later(node).await;

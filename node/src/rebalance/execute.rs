@@ -314,7 +314,7 @@ impl Rebalancer {
     /// those copies lag, and nothing is kept for them.
     fn give_up_full_links(&self, stalled: &[NodeId]) {
         for link in self.node.links().all() {
-            if stalled.contains(&link.peer) && link.has_full_lane() {
+            if stalled.contains(&link.peer) && link.holds_up_writes() {
                 tracing::warn!(peer = ?link.peer, "a replica takes nothing of what waits for it: it has to catch up later");
                 link.break_off();
             }

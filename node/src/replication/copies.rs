@@ -156,15 +156,24 @@ impl PeerCopy {
         if let Stage::Streaming { parts, .. } = &self.stage { *parts } else { None }
     }
 
-    /// A small write would not go to a lane that is full.
+    /// The link, if writes go to it.
+    #[must_use]
+    pub fn fed_link(&self) -> Option<&Arc<Link>> {
+        match &self.stage {
+            Stage::Live { link, .. } => Some(link),
+            Stage::Streaming { link, .. } => (!self.is_unsent()).then_some(link),
+            Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } => None,
+        }
+    }
+
+    /// A small write would not go to a lane that is full. Of a stream it is not known to which it would.
     #[inline]
     #[must_use]
     pub fn has_room(&self) -> bool {
-        match &self.stage {
-            Stage::Live { link, sent, .. } => !link.is_full(link.lane_after(*sent)),
-            Stage::Streaming { link, .. } => self.is_unsent() || !link.has_full_lane(),
-            Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } => true,
+        if let Stage::Live { link, sent, .. } = &self.stage {
+            return !link.is_full(link.lane_after(*sent));
         }
+        self.fed_link().is_none_or(|link| !link.has_full_lane())
     }
 
     /// Everything sent was acknowledged.

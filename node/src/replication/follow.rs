@@ -125,7 +125,8 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
                 None
             }
             _ = signs_of_life.tick() => {
-                is_due = aside.is_busy() || node.shortage(sender).is_some();
+                // Shortage and credit change with what others send.
+                is_due = aside.is_busy() || node.live.maxmemory() > 0;
                 None
             }
             _ = still_short.tick(), if was_short => {
@@ -184,9 +185,9 @@ async fn answer(
     acknowledged: Acknowledged,
     compared: Vec<Compared>,
 ) -> Result<bool, PeerError> {
-    let answer = Answer { acknowledged, shortage: node.shortage(sender), compared };
+    let answer = Answer { acknowledged, shortage: node.shortage(sender), credit: node.credit(), compared };
     writer.send(ANSWER, &answer.encode(writer.version())).await?;
-    Ok(answer.shortage.is_some() && writer.version() >= SHORTAGE_SINCE)
+    Ok((answer.shortage.is_some() || answer.credit == Some(0)) && writer.version() >= SHORTAGE_SINCE)
 }
 
 /// Waits for a frame to be applied, and tells the peer meanwhile that this node is at work.

@@ -21,6 +21,7 @@ use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
 use tokio::sync::{Notify, oneshot};
 
+use super::credit::Credit;
 use super::message::{Acknowledged, Message};
 use super::stopwatch::Stopwatch;
 
@@ -115,6 +116,7 @@ struct Outbox {
     large_last: u64,
     /// Partitions whose last message went to the large lane, with its position there.
     in_large: HashMap<PartitionId, u64>,
+    credit: Credit,
 }
 
 /// A frame of the large lane.
@@ -194,6 +196,9 @@ impl Link {
             }
             None => outbox.append_small(message, self.is_broken()),
         };
+        if is_large && !message.is_streamed() {
+            outbox.credit.spend(place.position, message.size() as u64);
+        }
         self.note_pending(&outbox);
         drop(outbox);
         if !is_told {
@@ -268,19 +273,42 @@ impl Link {
     /// Bytes that wait to be written.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
-        [&self.small, &self.large].map(|track| track.pending.load(Ordering::Relaxed) as usize).iter().sum()
+        self.pending_in(Lane::Small) + self.pending_in(Lane::Large)
+    }
+
+    /// The same, of one lane.
+    #[must_use]
+    pub fn pending_in(&self, lane: Lane) -> usize {
+        self.track(lane).pending.load(Ordering::Relaxed) as usize
     }
 
     /// A lane takes no more writes for now. A broken link takes all, and keeps none.
     #[must_use]
     pub fn is_full(&self, lane: Lane) -> bool {
-        self.track(lane).pending.load(Ordering::Relaxed) >= OUTBOX_BYTES_MAX as u64 && !self.is_broken()
+        self.pending_in(lane) >= OUTBOX_BYTES_MAX && !self.is_broken()
     }
 
     /// One of the two is full.
     #[must_use]
     pub fn has_full_lane(&self) -> bool {
         self.is_full(Lane::Small) || self.is_full(Lane::Large)
+    }
+
+    /// Has the peer room for a large write? If not, [`Self::grant`] tells when it has.
+    #[must_use]
+    pub fn has_credit(&self) -> bool {
+        self.is_broken() || lock(&self.outbox).credit.admits()
+    }
+
+    /// Some writes cannot go on before the peer has taken something.
+    #[must_use]
+    pub fn holds_up_writes(&self) -> bool {
+        self.has_full_lane() || lock(&self.outbox).credit.is_awaited()
+    }
+
+    /// The peer grants so many bytes beyond what it has acknowledged. True if writes that wait may go on.
+    pub fn grant(&self, credit: Option<u64>) -> bool {
+        lock(&self.outbox).credit.renew(self.acknowledged().large, credit)
     }
 
     /// The lane that a small message goes to whose partition's last one is at `sent`.

@@ -405,23 +405,32 @@ pub struct Answer {
     pub acknowledged: Acknowledged,
     /// Since version 11: whether there is room for more.
     pub shortage: Option<Shortage>,
+    /// Since version 12: bytes of large writes that may be under way to it, if it has a memory limit.
+    pub credit: Option<u64>,
     /// Answers to comparisons.
     pub compared: Vec<Compared>,
 }
 
 /// The first version of the peer protocol in which a replica says that it is short of memory.
 pub const SHORTAGE_SINCE: u8 = 11;
+/// The first in which it grants credit.
+const CREDIT_SINCE: u8 = 12;
+/// Stands for a credit without a bound.
+const UNBOUNDED: u64 = u64::MAX;
 
 impl Answer {
     /// The bytes of its frame, in a version of the peer protocol.
     #[must_use]
     pub fn encode(&self, version: u8) -> BytesMut {
-        let mut out = BytesMut::with_capacity(25 + COMPARED_BYTES * self.compared.len());
+        let mut out = BytesMut::with_capacity(33 + COMPARED_BYTES * self.compared.len());
         out.put_u64(self.acknowledged.small);
         out.put_u64(self.acknowledged.large);
         if version >= SHORTAGE_SINCE {
             out.put_u8(self.shortage.map_or(0, |shortage| 1 + u8::from(shortage.is_pressing)));
             self.shortage.iter().for_each(|shortage| out.put_u64(shortage.bytes));
+        }
+        if version >= CREDIT_SINCE {
+            out.put_u64(self.credit.unwrap_or(UNBOUNDED));
         }
         for answer in &self.compared {
             out.put_u16(answer.partition);
@@ -457,6 +466,10 @@ impl Answer {
                 answer.shortage = Some(Shortage { bytes, is_pressing });
             }
         }
+        if version >= CREDIT_SINCE {
+            answer.credit =
+                Some(input.try_get_u64().map_err(|_| Malformed)?).filter(|&bytes| bytes != UNBOUNDED);
+        }
         while !input.is_empty() {
             if input.len() < COMPARED_BYTES {
                 return Err(Malformed);
@@ -477,119 +490,5 @@ impl Answer {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use korum_protocol::peer::frame::VERSION;
-
-    use super::*;
-
-    fn position(era: u64, sequence: u64) -> Position {
-        Position { era: Epoch(era), sequence }
-    }
-
-    fn service(place: u64) -> Service {
-        let token = Token { node: u64::MAX, client: place, number: 3 };
-        Service { place: HashPosition::new(place), token }
-    }
-
-    #[test]
-    fn more_services_than_are_kept_are_refused() {
-        let body =
-            Body::Chunk { from: 1, to: 2, services: vec![service(1); SERVICES_MAX + 1], bytes: &b""[..] };
-        let mut out = Rope::new();
-        Message { partition: 7, era: Epoch(3), body }.encode(&mut out);
-        assert_eq!(decode(&mut &out.into_bytes()[..]), Err(Malformed));
-    }
-
-    /// One of each kind.
-    pub fn messages() -> Vec<Message<&'static [u8]>> {
-        let at = |body| Message { partition: 7, era: Epoch(3), body };
-        vec![
-            at(Body::Effects { first: 9, count: 2, bytes: &b"effects"[..] }),
-            at(Body::Passing { bytes: b"" }),
-            at(Body::Compare { question: 5, path: Path::new() }),
-            at(Body::Repair {
-                from: position(2, 4),
-                common: position(2, 3),
-                path: [position(2, 3), position(3, 1)].into_iter().collect(),
-                steps: vec![HashPosition::new(1 << 47)],
-                ahead: vec![HashPosition::new(7), HashPosition::new(8)],
-                services: vec![service(7), service(8)],
-                bytes: b"states",
-            }),
-            at(Body::Chunk { from: 1, to: u64::MAX, services: vec![service(2)], bytes: b"chunk" }),
-            at(Body::Part { begins: true, bytes: b"part" }),
-            at(Body::Complete { path: [position(3, 11)].into_iter().collect() }),
-        ]
-    }
-
-    #[test]
-    fn messages_read_back_in_order() {
-        let mut out = Rope::new();
-        messages().iter().for_each(|message| message.encode(&mut out));
-        let out = out.into_bytes();
-        let mut input = &out[..];
-        for message in messages() {
-            assert_eq!(decode(&mut input), Ok(message));
-        }
-        assert!(input.is_empty());
-    }
-
-    #[test]
-    fn truncated_messages_are_refused() {
-        for message in messages() {
-            let mut out = Rope::new();
-            message.encode(&mut out);
-            let out = out.into_bytes();
-            assert!((out.len()..out.len() + 20).contains(&message.size()));
-            for end in 0..out.len() {
-                assert_eq!(decode(&mut &out[..end]), Err(Malformed), "{message:?} cut at {end}");
-            }
-        }
-    }
-
-    #[test]
-    fn answers_read_back() {
-        let compared = vec![
-            Compared { partition: 1, era: Epoch(2), question: 1, standing: None },
-            Compared {
-                partition: 3,
-                era: Epoch(2),
-                question: 2,
-                standing: Some(Standing {
-                    position: position(1, 5),
-                    common: position(1, 4),
-                    ahead: vec![HashPosition::START],
-                }),
-            },
-        ];
-        let acknowledged = Acknowledged { small: 9, large: 4 };
-        let shortage = Some(Shortage { bytes: 1 << 40, is_pressing: true });
-        for (version, shortage, head) in [(10, None, 16), (VERSION, None, 17), (VERSION, shortage, 25)] {
-            let answer = Answer { acknowledged, shortage, compared: compared.clone() };
-            let bytes = answer.encode(version);
-            assert_eq!(Answer::decode(&bytes, version), Ok(answer));
-            let whole = [head, head + COMPARED_BYTES, bytes.len()];
-            for end in (0..bytes.len()).filter(|end| !whole.contains(end)) {
-                assert_eq!(Answer::decode(&bytes[..end], version), Err(Malformed), "cut at {end}");
-            }
-        }
-        let told = Answer { acknowledged, shortage, compared: Vec::new() }.encode(10);
-        assert_eq!(Answer::decode(&told, 10).map(|answer| answer.shortage), Ok(None));
-    }
-
-    #[test]
-    fn paths_that_are_too_long_or_out_of_order_or_end_elsewhere_are_refused() {
-        let refused = |path: Path| {
-            let mut out = Rope::new();
-            let message: Message<&[u8]> =
-                Message { partition: 7, era: Epoch(3), body: Body::Complete { path } };
-            message.encode(&mut out);
-            assert_eq!(decode(&mut &out.into_bytes()[..]), Err(Malformed));
-        };
-        refused([position(2, 1), position(3, 1), position(3, 2)].into_iter().collect());
-        refused((0..=PATH_MAX as u64).map(|era| position(era, 1)).collect());
-        refused(Path::new());
-        refused([position(2, 1)].into_iter().collect());
-        refused([position(3, u64::MAX)].into_iter().collect());
-    }
-}
+#[path = "message_tests.rs"]
+pub(super) mod tests;

@@ -12,6 +12,7 @@ pub mod copies;
 pub mod primary;
 pub mod waits;
 pub mod stopwatch;
+pub mod credit;
 pub mod link;
 pub mod links;
 pub mod message;

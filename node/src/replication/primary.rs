@@ -13,7 +13,7 @@ use korum_protocol::rope::Rope;
 use super::copies::{Copies, PeerCopy, Stage};
 use super::effect::{Effect, Effects};
 use super::history::History;
-use super::link::{Lane, Link, Place};
+use super::link::{Link, Place};
 use super::message::{Body, Compared, Message, SERVICE_BYTES, Standing};
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
@@ -111,10 +111,9 @@ impl Primary {
         }
     }
 
-    /// Is there room for a large write on every copy's link?
-    #[must_use]
-    pub fn admits_large(&self) -> bool {
-        self.copies.iter().filter_map(PeerCopy::link).all(|link| !link.is_full(Lane::Large))
+    /// The links that a write goes to.
+    pub fn fed_links(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.copies.iter().filter_map(PeerCopy::fed_link)
     }
 
     /// Numbers the effects of one command and sends them to the copies. Called under the lock under

@@ -134,7 +134,7 @@ fn frame_body(node: &Node, last: u64, mut messages: Rope) -> VecDeque<Bytes> {
 async fn read_answers(node: &Arc<Node>, link: &Arc<Link>, reader: &mut FrameReader) -> Result<(), String> {
     while let Some(frame) = reader.read().await.map_err(|error| error.to_string())? {
         link.note_heard();
-        let Answer { acknowledged, shortage, compared } =
+        let Answer { acknowledged, shortage, credit, compared } =
             Answer::decode(&frame.body, reader.version()).map_err(|error| error.to_string())?;
         // Before whoever waits for the acknowledgement goes on: it may have made the room itself.
         node.limit.peers.heard(link, acknowledged, shortage, node.clock().now());
@@ -144,7 +144,7 @@ async fn read_answers(node: &Arc<Node>, link: &Arc<Link>, reader: &mut FrameRead
         }
         link.acknowledge(acknowledged).map_err(|error| error.to_string())?;
         link.stopwatch.acknowledged(acknowledged.small, node.clock());
-        if has_compared {
+        if link.grant(credit) || has_compared {
             node.notify_changed();
         }
     }

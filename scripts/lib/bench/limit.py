@@ -34,7 +34,7 @@ def run(bench, options):
     report = Report(options.json, bench.versions())
     rows = [row for case in options.cases for row in measure(bench, options, report, case)]
     report.table(f"under a limit of {options.limit} MiB, allkeys-lru, {options.connections} connections",
-                 ["", "resident % at most", "data % in the end", "least share %", "MiB/s", "longest ms", "errors"], rows)
+                 ["", "resident % at most", "used % so far", "data % in the end", "least share %", "MiB/s", "longest ms", "errors"], rows)
 
 
 def measure(bench, options, report, case):
@@ -68,10 +68,10 @@ def measure(bench, options, report, case):
         if told["errors"]:
             report.note(f"{case}, {size} B: the first error was {told['first_error']}")
         memory = [fields_of(node.call("INFO", "memory")) for node in limited]
-        peak, data = (100 * max(int(one[name]) for one in memory) / limit
-                      for name in ("used_memory_rss_peak", "used_memory_dataset"))
+        peak, used, data = (100 * max(int(one[name]) for one in memory) / limit
+                      for name in ("used_memory_rss_peak", "used_memory_peak", "used_memory_dataset"))
         share = None if case == "copies" else 100 * least_share(server)  # nobody writes to the third
-        yield [f"{case}, {size} B", peak, data, share, told["per_second"] * each / (1 << 20),
+        yield [f"{case}, {size} B", peak, used, data, share, told["per_second"] * each / (1 << 20),
                told["max_us"] / 1000, told["errors"]]
     bench.ends.pop()()
 

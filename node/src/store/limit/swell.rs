@@ -37,8 +37,13 @@ impl Swell {
         self.end_if_over(limit);
     }
 
+    /// So much more may be resident, bytes.
+    pub(super) fn spare(&self, limit: u64) -> u64 {
+        limit.saturating_add(limit / OVER_PART).saturating_sub(self.rest.load(Relaxed) + long_bytes())
+    }
+
     fn fits(&self, bytes: u64, limit: u64) -> bool {
-        self.rest.load(Relaxed) + long_bytes() + bytes <= limit + limit / OVER_PART
+        bytes < self.spare(limit)
     }
 
     /// Patience begins anew only when all that wait have room: else shorter writes would keep a longer one waiting.

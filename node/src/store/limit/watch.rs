@@ -20,6 +20,7 @@ use crate::admin::process;
 use crate::env::Tick;
 use crate::net::hoard::Hoard;
 use crate::node::Node;
+use crate::replication::link::Lane;
 use crate::store::allocator;
 
 /// Distance of two looks, each of which counts.
@@ -43,7 +44,7 @@ pub(super) struct Watch {
     /// The last that counted.
     counted: Option<Tick>,
     hoard: Hoard,
-    /// What clients held then, bytes.
+    /// What clients and links held then, bytes.
     held: u64,
     losses: VecDeque<u64>,
     tidy: Again,
@@ -82,9 +83,11 @@ impl Watch {
 
     fn count(&mut self, node: &Node, resident: u64, now: Tick, is_swollen: bool) {
         let data = node.store().counted_bytes();
-        // What clients hold is none of data's, and pushes none out.
-        let explained = node.limit.used(data, 0);
-        self.held = self.hoard.look(node, resident.saturating_sub(explained));
+        // What clients and links hold is none of data's, and pushes none out.
+        let unexplained = resident.saturating_sub(node.limit.used(data, 0));
+        // Large values that wait are shared with the store.
+        let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
+        self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
         if self.held <= data.max(DATA_MIN) / HELD_PART {
             node.limit.learn(resident.saturating_sub(self.held), data, &mut self.losses);
         }

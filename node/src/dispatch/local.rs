@@ -1,0 +1,212 @@
+//! A command meets its partition, of which this node is the primary.
+//!
+//! For: whether it may run now, running it under the lock, sending its effects to the copies, and noting what its answer
+//! waits for.
+//! Not here: where it belongs (`batch`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
+
+use std::sync::Arc;
+
+use korum_protocol::command::{CommandSpec, Flags};
+use korum_protocol::id::{Epoch, Position};
+use korum_protocol::map::PartitionId;
+use korum_protocol::peer::piece::PIECE_BYTES;
+use korum_protocol::resp::{Args, ReplyWriter};
+
+use super::batch::Batch;
+use super::blocking::park::{self, Ground, Outcome};
+use super::caller::Caller;
+use super::forwarded::is_unit;
+use super::parts::{Into, Operation};
+use super::route::Port;
+use super::{execute, functions, notable, publish, track};
+use crate::command::Names;
+use crate::node::Node;
+use crate::replication::link::{Lane, Link};
+use crate::replication::primary::Admission;
+use crate::store::limit::Room;
+use crate::store::partition::Role;
+
+impl Batch {
+    /// Runs a command on a partition of this node, for the command opened last; false, with nothing
+    /// done, if it cannot run now. Later commands on the partition then wait behind it.
+    pub(super) fn execute(
+        &mut self,
+        node: &Node,
+        partition: PartitionId,
+        spec: &'static CommandSpec,
+        args: &Args<'_>,
+        caller: Caller,
+        into: Into,
+    ) -> bool {
+        let command = self.commands.len() - 1;
+        self.execute_for(node, command, partition, spec, args, caller, into)
+    }
+
+    /// The same, for any command of the batch.
+    #[expect(clippy::too_many_arguments, reason = "the one place where a command meets its partition")]
+    pub(super) fn execute_for(
+        &mut self,
+        node: &Node,
+        command: usize,
+        id: PartitionId,
+        spec: &'static CommandSpec,
+        args: &Args<'_>,
+        caller: Caller,
+        into: Into,
+    ) -> bool {
+        if self.must_wait(node, id, spec, args, caller) {
+            self.block(id);
+            return false;
+        }
+        let is_write = spec.flags.contains(Flags::WRITE);
+        match self.room_for(node, id, spec, args) {
+            Room::Enough => self.means.is_full = false,
+            Room::Later => {
+                self.block(id);
+                return false;
+            }
+            Room::None(why) if spec.flags.contains(Flags::DENYOOM) => {
+                let out = match into {
+                    Into::Out => &mut self.out,
+                    Into::Scratch => &mut self.scratch,
+                };
+                ReplyWriter::holding(out, caller.version).error(why);
+                return true;
+            }
+            // What it runs is asked, command by command.
+            Room::None(_) => self.means.is_full = true,
+        }
+        let mut guard = node.store().lock(id);
+        let partition = &mut *guard;
+        let admitted = match &mut partition.role {
+            Role::Primary(primary) if primary.admits(true) == Admission::Ready => Some((primary, false)),
+            // While a copy is away nothing may change: what has expired stays hidden only where all remove it, so
+            // whoever may meet it waits.
+            Role::Primary(primary) if !is_write && primary.admits(false) == Admission::Ready => {
+                let is_due = partition.keyspace.next_deadline().is_some_and(|due| self.means.now_ms > due);
+                (!is_due).then_some((primary, true))
+            }
+            Role::Primary(_) | Role::Replica { .. } | Role::Target { .. } | Role::Absent => None,
+        };
+        let Some((primary, is_read_only)) = admitted else {
+            drop(guard);
+            self.block(id);
+            return false;
+        };
+        let parking = self.parking.take();
+        if park::was_served(parking.as_ref(), primary, &partition.keyspace) {
+            self.parked = Some(Outcome::ServedBefore);
+            return true;
+        }
+        self.effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
+        self.effects.set_read_only(is_read_only);
+        self.means.looks.prepare(spec, caller.marks_access);
+        let out = match into {
+            Into::Out => &mut self.out,
+            Into::Scratch => &mut self.scratch,
+        };
+        let start = out.mark();
+        let reply = ReplyWriter::holding(out, caller.version);
+        let names = Names::of(&partition.keyspace.databases, caller);
+        let mut call =
+            self.means.call(node, *args, &names, &mut partition.keyspace, &mut self.effects, reply);
+        execute::run_on(spec.id, &mut call, &mut partition.history);
+        if let Some(parking) = parking {
+            let (keyspace, now_ms) = (&mut partition.keyspace, self.means.now_ms);
+            if park::is_nothing(out.copied_since(start)) {
+                self.parked = Some(parking.park(id, primary, keyspace, spec, args, caller, now_ms));
+            } else {
+                parking.note_served(spec, args, &names, keyspace, &mut self.effects);
+            }
+        }
+        let has_effects = self.effects.count() > 0;
+        let mut waited = Vec::new();
+        if is_write && has_effects && !primary.waiting.is_empty() {
+            let mut ground = Ground {
+                keyspace: &mut partition.keyspace,
+                now_ms: self.means.now_ms,
+                random: &mut self.means.random,
+                effects: &mut self.effects,
+                looks: &mut self.means.looks,
+                scripts: &node.scripts,
+            };
+            waited = park::run_waiting(primary, &mut ground);
+        }
+        if has_effects {
+            primary.replicate(id, &mut partition.history, &mut partition.keyspace, &self.effects);
+        }
+        // Under the lock, so that what happens to a key is told in its order.
+        publish::announce(node, &mut self.effects, &partition.keyspace.databases);
+        // Those who waited have changed something too, and are others.
+        track::announce(node, &mut self.effects, caller.spared.filter(|_| waited.is_empty()));
+        // A read that only removed what had expired may be done again.
+        let (is_command_write, is_write) = (is_write, is_write && has_effects);
+        if caller.is_strong {
+            primary.settlement(&mut self.waits);
+        }
+        let position = Position { era: primary.era, sequence: partition.history.sequence() };
+        self.operations.push(Operation { command, partition: id, position, is_write });
+        waited.into_iter().for_each(|one| one.answer(primary, position, self.run));
+        (self.executed_by, self.is_confirmed) = (self.run, false);
+        if !has_effects && !is_command_write {
+            guard.spare_the_count();
+        }
+        drop(guard);
+        if self.is_sampled() {
+            notable::note_keys(node, spec, args, caller.database);
+        }
+        if self.effects.has_garbage() {
+            node.discard(self.effects.take_garbage());
+        }
+        true
+    }
+
+    /// What is asked before room is made for a command: each attempt would make it again.
+    #[inline]
+    fn must_wait(
+        &self,
+        node: &Node,
+        id: PartitionId,
+        spec: &'static CommandSpec,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> bool {
+        // Its user's rights are of a map that is not here yet: what it runs could not be checked.
+        let is_early =
+            || caller.user != Epoch(0) && is_unit(spec.id) && node.view_guard().map.epoch < caller.user;
+        // What it writes may be as large as what it was given.
+        let is_large = spec.flags.contains(Flags::WRITE) && args.bytes() >= PIECE_BYTES;
+        self.run.is_none()
+            || !self.blocked.is_empty() && self.blocked.contains(&id)
+            || is_early()
+            || functions::must_wait(node, spec, args)
+            || is_large && !self.links_take_large(node, id, caller)
+    }
+
+    /// Is there room for a large write on the way to the copies, and there?
+    #[cold]
+    fn links_take_large(&self, node: &Node, id: PartitionId, caller: Caller) -> bool {
+        // A forwarded write would be sent again for each attempt, and seldom come at the right moment.
+        let needs_credit = caller.port != Port::Forwarded && !self.is_overdue;
+        let takes = |link: &Arc<Link>| !link.is_full(Lane::Large) && (!needs_credit || link.has_credit());
+        node.store().lock(id).as_primary().is_none_or(|primary| primary.fed_links().all(takes))
+    }
+
+    /// Whether there is room for what the command writes, which may be as much as it was given.
+    #[inline]
+    fn room_for(&self, node: &Node, id: PartitionId, spec: &CommandSpec, args: &Args<'_>) -> Room {
+        let may_need =
+            spec.flags.contains(Flags::WRITE) && (spec.flags.contains(Flags::DENYOOM) || is_unit(spec.id));
+        if !may_need {
+            return Room::Enough;
+        }
+        let here = node.room(args.bytes());
+        if here == Room::Enough { node.room_on_copies(id, args.bytes()) } else { here }
+    }
+
+    fn block(&mut self, id: PartitionId) {
+        if !self.blocked.contains(&id) {
+            self.blocked.push(id);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! How much of large writes may be under way to a replica.
+//!
+//! For: what it has granted, against what was sent and is not acknowledged. A replica takes whatever arrives, and its word
+//! that it is full comes too late for that: so it says beforehand how much it can take.
+//! Not here: how much that is (`store::limit`), chunks of streams (`rebalance::window`).
+
+use std::collections::VecDeque;
+
+/// What may be under way if anything is granted, bytes: several of the shortest large writes.
+const BYTES_MIN: u64 = 1 << 20;
+
+/// Of one link.
+#[derive(Default)]
+pub struct Credit {
+    /// The replica's last word, bytes; `None` is no bound.
+    granted: Option<u64>,
+    /// Positions in the large lane, ascending, with the bytes of each.
+    under_way: VecDeque<(u64, u64)>,
+    bytes: u64,
+    is_awaited: bool,
+}
+
+impl Credit {
+    /// May another write be sent? It may go beyond what is granted.
+    pub fn admits(&mut self) -> bool {
+        let is_open = self.is_open();
+        self.is_awaited |= !is_open;
+        is_open
+    }
+
+    /// A write was turned away, and there has been no room for it since.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    /// A write of so many bytes was appended at this position.
+    pub fn spend(&mut self, position: u64, bytes: u64) {
+        self.under_way.push_back((position, bytes));
+        self.bytes += bytes;
+    }
+
+    /// The replica has acknowledged a position, and grants so many bytes. True if writes that wait may go on.
+    pub fn renew(&mut self, acknowledged: u64, granted: Option<u64>) -> bool {
+        while let Some((_, bytes)) = self.under_way.pop_front_if(|(position, _)| *position <= acknowledged) {
+            self.bytes -= bytes;
+        }
+        self.granted = granted;
+        self.is_open() && std::mem::take(&mut self.is_awaited)
+    }
+
+    fn is_open(&self) -> bool {
+        match self.granted {
+            None => true,
+            Some(0) => false,
+            Some(granted) => self.bytes < granted.max(BYTES_MIN),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_wait_until_enough_is_acknowledged_and_are_told_once() {
+        let (mut credit, granted) = (Credit::default(), Some(2 * BYTES_MIN));
+        (1..=3).for_each(|position| credit.spend(position, BYTES_MIN));
+        assert!(credit.admits(), "no bound was named");
+        assert!(!credit.renew(0, granted));
+        assert!(!credit.admits());
+        assert!(!credit.renew(1, granted));
+        assert!(credit.is_awaited());
+        assert!(credit.renew(2, granted));
+        assert!(credit.admits());
+        assert!(!credit.renew(3, granted));
+    }
+
+    #[test]
+    fn who_grants_little_is_sent_the_least_and_who_grants_nothing_nothing() {
+        let mut credit = Credit::default();
+        credit.renew(0, Some(0));
+        assert!(!credit.admits());
+        credit.spend(1, BYTES_MIN - 1);
+        assert!(credit.renew(0, Some(1)));
+        credit.spend(2, 1);
+        assert!(!credit.admits());
+    }
+}
