@@ -118,6 +118,13 @@ class Runs(unittest.TestCase):
         _, told = self.script("limit", "--times", 0.01, "--sizes", 1000, "2000..9000", "--cases", "alone", "copies", "join")
         self.assertEqual([row[-1] for row in told["tables"][0]["rows"]], [0] * 6)
 
+    def test_hits(self):
+        with tempfile.NamedTemporaryFile("w") as trace:
+            print(*[*range(1000)] * 4, sep="\n", file=trace, flush=True)
+            _, told = self.script("hits", trace.name, "--shares", 500, "--tenants", 2)
+        # Everything fits, so each key is missed once, by all.
+        self.assertEqual(told["tables"][0]["rows"][0][1:], [10_000, 2000, 25, 25, 0, 0, 0])
+
     def test_fill(self):
         _, told = self.script("fill", "--keys", 2000, "--rate", 10_000, "--tag")
         self.assertEqual([row[0] for row in told["tables"][0]["rows"]], ["floor", "redis", "korum"])

@@ -7,8 +7,8 @@
 
 use crate::store::HashPosition;
 
-/// Fewest places.
-const PLACES_BITS_MIN: u32 = 6;
+/// Fewest places: every partition has them, however small the cache is.
+const PLACES_BITS_MIN: u32 = 2;
 /// Most: 16 million keys of one partition.
 const PLACES_BITS_MAX: u32 = 24;
 

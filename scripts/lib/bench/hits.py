@@ -1,0 +1,128 @@
+"""How often does a full cache miss? Traces are played to one node and to theirs, under allkeys-lru.
+
+Each line of a trace begins with a number: a key that is read and, if it is missing, written (SET NX GET).
+Theirs gets the limit under which it holds a share of all keys. Korum gets one under which it holds as many (`keys`), one
+that leaves as much for data (`room`), and the same (`limit`), of which a node needs up to half for itself.
+Their clock of LRU ticks in seconds, so a fast replay is unfair to them: changes are against an exact LRU where that is better.
+"""
+
+import functools
+import itertools
+import statistics
+
+from bench.report import Report
+from local import Problem
+from resp import Connection, encode
+
+ROW = 100  # requests under way: their buffers count as used memory
+WAYS = ("keys", "room", "limit")
+NOTHING = b"$-1\r\n"
+
+
+def add_arguments(parser):
+    parser.add_argument("traces", nargs="+", metavar="FILE")
+    parser.add_argument("--shares", nargs="+", type=float, default=[1, 5, 10, 25], help="per cent of the keys that fit")
+    parser.add_argument("--size", type=int, default=100, help="bytes of a value")
+    parser.add_argument("--requests", type=int, help="of each trace only the first so many")
+    parser.add_argument("--tenants", type=int, default=1, help="so many play each trace at once, each with keys of its own")
+
+
+def run(bench, options):
+    traces = {path.rsplit("/", 1)[-1]: shared(read(path, options.requests), options.tenants) for path in options.traces}
+    report = Report(options.json, bench.versions("theirs"))
+    theirs, korum = Cache(bench.redis(), options.size), Node(bench.korum(threads=1), options.size)
+    rows = [[f"{name} {share:g} %", *compare(theirs, korum, trace, share)]
+            for name, trace in traces.items() for share in options.shares]
+    means = [statistics.fmean(column) for column in list(zip(*rows))[-len(WAYS):]]
+    head = ["", "keys", "korum held", "LRU misses %", f"{theirs.server.name} misses %", *(f"same {way} %" for way in WAYS)]
+    report.table("misses, and by how much Korum's differ (less is better)", head,
+                 [*rows, ["mean", None, None, None, None, *means]])
+
+
+def read(path, most):
+    try:
+        with open(path) as file:
+            trace = [int(line.split(",")[0]) for line in itertools.islice(file, most)]
+    except (OSError, ValueError) as error:
+        raise Problem(f"{path} is no trace (plain text, a number at the start of each line): {error}") from error
+    if not trace:
+        raise Problem(f"{path} has no requests")
+    return trace
+
+
+def shared(trace, tenants):
+    """The same pattern in a larger cache."""
+    return [key * tenants + tenant for key in trace for tenant in range(tenants)]
+
+
+def compare(theirs, korum, trace, share):
+    """The figures of one row."""
+    keys = max(1, int(len(set(trace)) * share / 100))
+    room = theirs.room_for(keys)
+    limit = theirs.limit_for(room)
+    exact, (sampled, _) = lru_misses(trace, keys), theirs.play(trace, limit)
+    ours = [korum.play(trace, each) for each in (korum.limit_for(korum.room_for(keys)), korum.limit_for(room), limit)]
+    changes = [100 * (misses / min(exact, sampled) - 1) for misses, _ in ours]
+    return [keys, ours[0][1], 100 * exact / len(trace), 100 * sampled / len(trace), *changes]
+
+
+def lru_misses(trace, keys):
+    cache = functools.lru_cache(keys)(int)
+    for key in trace:
+        cache(key)
+    return cache.cache_info().misses
+
+
+class Cache:
+    """A server to which traces are played."""
+
+    COUNTED = "used_memory"
+
+    def __init__(self, server, size):
+        self.server = server
+        self.request = encode(["SET", "k" * 16, "v" * size, "NX", "GET"]).replace(b"k" * 16, b"key:%012d")
+
+    def when_empty(self, figure):
+        self.server.call("FLUSHALL", "SYNC")
+        self.server.call("CONFIG", "SET", "maxmemory", 0)
+        return int(self.server.info()[figure])
+
+    def room_for(self, keys):
+        """Bytes that so many keys take."""
+        before = self.when_empty(self.COUNTED)
+        self.play(range(keys), 0)
+        return max(1, int(self.server.info()[self.COUNTED]) - before)
+
+    def limit_for(self, room):
+        """The maxmemory that leaves so many bytes for data."""
+        return self.when_empty("used_memory") + room
+
+    def play(self, trace, limit):
+        """Misses, refused writes among them, and the keys that are held in the end."""
+        self.server.call("FLUSHALL", "SYNC")
+        self.server.call("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", "allkeys-lru")
+        misses = 0
+        with Connection(self.server.ports[0], timeout=30) as connection:
+            for at in range(0, len(trace), ROW):
+                connection.send(b"".join(self.request % key for key in trace[at:at + ROW]) + encode(["PING"]))
+                replies = b""
+                while not replies.endswith(b"+PONG\r\n"):
+                    more = connection.socket.recv(1 << 16)
+                    if not more:
+                        raise Problem(f"{self.server.name} has closed the connection")
+                    replies += more
+                misses += replies.count(NOTHING) + replies.count(b"-OOM")
+            return misses, connection.call("DBSIZE")
+
+
+class Node(Cache):
+    """Of Korum: what it needs itself is measured, and counts for half of its limit at most."""
+
+    COUNTED = "used_memory_dataset"
+
+    def __init__(self, server, size):
+        super().__init__(server, size)
+        server.call("CONFIG", "SET", "maxmemory-clients", 0)
+
+    def limit_for(self, room):
+        return min(super().limit_for(room), 2 * (self.when_empty(self.COUNTED) + room))
