@@ -5,9 +5,9 @@ use korum_tests::harness::network::Way;
 use korum_tests::harness::resp::Connection;
 use korum_tests::harness::{alone, wait};
 
-/// What a lane of a link holds, and the last write.
-const PENDING_MAX: usize = 34 << 20;
-const WRITTEN_BYTES: usize = 3 * PENDING_MAX;
+/// What a lane of a link holds, and the last writes.
+const PENDING_MAX: usize = 51 << 20;
+const WRITTEN_BYTES: usize = 2 * PENDING_MAX;
 
 #[test]
 fn short_writes_do_not_pile_up_for_a_replica_that_is_not_reached() {
@@ -21,11 +21,14 @@ fn large_writes_go_on_without_a_replica_that_is_not_reached() {
 
 fn write_while_cut_off(value_bytes: usize, consistency: &str) {
     let _alone = alone();
-    let cluster = Cluster::start_networked(3, &["--replication", "3", "--consistency", consistency]);
+    let cluster = Cluster::start_networked(
+        3,
+        &["--replication", "3", "--consistency", consistency, "--maxmemory", "256mb"],
+    );
     let leader = cluster.leader().expect("a leader");
     let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
     let mut keys = (0..).map(|number| format!("k{number}")).filter(|key| cluster.primary_of(key) == primary);
-    let [busy, quiet] = [(); 2].map(|()| keys.next().expect("a key"));
+    let [busy, quiet, unwritten] = [(); 3].map(|()| keys.next().expect("a key"));
     let mut client = cluster.client(primary);
     cluster.network().set_between(&[primary], &[replica], Way::Stalled);
 
@@ -41,10 +44,13 @@ fn write_while_cut_off(value_bytes: usize, consistency: &str) {
         }
     }
 
-    cluster.network().heal();
-    cluster.wait_ready(PATIENCE);
     let mut copy = cluster.cluster_port(replica);
     assert!(copy.call("READONLY").expect("READONLY").is_ok());
+    let length = copy.call(&format!("STRLEN {unwritten}")).expect("STRLEN");
+    assert_eq!(length.integer(), Some(0), "a complete copy was dropped: {length:?}");
+
+    cluster.network().heal();
+    cluster.wait_ready(PATIENCE);
     for key in [busy, quiet] {
         wait::until("the replica has caught up", PATIENCE, || {
             let length = copy.call(&format!("STRLEN {key}")).expect("STRLEN");

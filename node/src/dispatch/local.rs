@@ -4,8 +4,6 @@
 //! waits for.
 //! Not here: where it belongs (`batch`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
 
-use std::sync::Arc;
-
 use korum_protocol::command::{CommandSpec, Flags};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::map::PartitionId;
@@ -89,6 +87,9 @@ impl Batch {
             Role::Primary(_) | Role::Replica { .. } | Role::Target { .. } | Role::Absent => None,
         };
         let Some((primary, is_read_only)) = admitted else {
+            if let Some(primary) = guard.as_primary_mut() {
+                primary.hold_up_unless(|link| !link.is_full(Lane::Small));
+            }
             drop(guard);
             self.block(id);
             return false;
@@ -188,8 +189,8 @@ impl Batch {
     fn links_take_large(&self, node: &Node, id: PartitionId, caller: Caller) -> bool {
         // A forwarded write would be sent again for each attempt, and seldom come at the right moment.
         let needs_credit = caller.port != Port::Forwarded && !self.is_overdue;
-        let takes = |link: &Arc<Link>| !link.is_full(Lane::Large) && (!needs_credit || link.has_credit());
-        node.store().lock(id).as_primary().is_none_or(|primary| primary.fed_links().all(takes))
+        let has_room = |link: &Link| !link.is_full(Lane::Large) && (!needs_credit || link.ask_for_credit());
+        node.store().lock(id).as_primary_mut().is_none_or(|primary| !primary.hold_up_unless(has_room))
     }
 
     /// Whether there is room for what the command writes, which may be as much as it was given.

@@ -135,7 +135,6 @@ impl Rebalancer {
         let view = self.node.view();
         self.plan(&view);
         let stalled = self.stalled_peers(&view, now);
-        self.give_up_full_links(&stalled);
         let is_for_all = self.node.links().take_behind()
             || !stalled.is_empty()
             || self.membership_epoch != view.map.membership_epoch
@@ -266,7 +265,7 @@ impl Rebalancer {
             if copy.is_required
                 && copy.proposed.is_none()
                 && stalled.contains(&copy.node)
-                && !copy.is_acknowledged()
+                && (!copy.is_acknowledged() || copy.has_held_up)
             {
                 found.lagging.push(Move {
                     partition: id,
@@ -308,17 +307,6 @@ impl Rebalancer {
             }
         }
         stalled
-    }
-
-    /// A full link holds up writes, also of partitions whose copy there is dropped or owes nothing. Without the link all
-    /// those copies lag, and nothing is kept for them.
-    fn give_up_full_links(&self, stalled: &[NodeId]) {
-        for link in self.node.links().all() {
-            if stalled.contains(&link.peer) && link.holds_up_writes() {
-                tracing::warn!(peer = ?link.peer, "a replica takes nothing of what waits for it: it has to catch up later");
-                link.break_off();
-            }
-        }
     }
 
     fn drop_lagging(&mut self, drops: Vec<Move>) {

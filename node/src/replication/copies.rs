@@ -82,6 +82,8 @@ pub struct PeerCopy {
     pub is_clean: bool,
     /// Its node had nothing to build on when it was last asked.
     pub is_new: bool,
+    /// A command has waited for room on its link, since the last write. It lags then, even if it owes nothing.
+    pub has_held_up: bool,
     /// How far it is.
     pub stage: Stage,
 }
@@ -135,6 +137,7 @@ impl PeerCopy {
             proposed: None,
             is_clean: false,
             is_new: false,
+            has_held_up: false,
             stage: Stage::Unlinked,
         }
     }
@@ -156,24 +159,12 @@ impl PeerCopy {
         if let Stage::Streaming { parts, .. } = &self.stage { *parts } else { None }
     }
 
-    /// The link, if writes go to it.
-    #[must_use]
-    pub fn fed_link(&self) -> Option<&Arc<Link>> {
-        match &self.stage {
-            Stage::Live { link, .. } => Some(link),
-            Stage::Streaming { link, .. } => (!self.is_unsent()).then_some(link),
-            Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } => None,
-        }
-    }
-
-    /// A small write would not go to a lane that is full. Of a stream it is not known to which it would.
+    /// Nobody waits for it, and its node takes far less than is written.
     #[inline]
-    #[must_use]
-    pub fn has_room(&self) -> bool {
-        if let Stage::Live { link, sent, .. } = &self.stage {
-            return !link.is_full(link.lane_after(*sent));
-        }
-        self.fed_link().is_none_or(|link| !link.has_full_lane())
+    pub(super) fn is_outrun(&self) -> bool {
+        let is_fed =
+            || matches!(self.stage, Stage::Live { .. } | Stage::Streaming { .. }) && !self.is_unsent();
+        !self.is_required && is_fed() && self.link().is_some_and(|link| link.overflows())
     }
 
     /// Everything sent was acknowledged.

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-/// What may be under way if anything is granted, bytes: several of the shortest large writes.
+/// What may be under way however little is granted, bytes: several of the shortest large writes.
 const BYTES_MIN: u64 = 1 << 20;
 
 /// Of one link.
@@ -17,21 +17,16 @@ pub struct Credit {
     /// Positions in the large lane, ascending, with the bytes of each.
     under_way: VecDeque<(u64, u64)>,
     bytes: u64,
+    /// A write was turned away, and there has been no room since.
     is_awaited: bool,
 }
 
 impl Credit {
     /// May another write be sent? It may go beyond what is granted.
-    pub fn admits(&mut self) -> bool {
+    pub fn ask(&mut self) -> bool {
         let is_open = self.is_open();
         self.is_awaited |= !is_open;
         is_open
-    }
-
-    /// A write was turned away, and there has been no room for it since.
-    #[must_use]
-    pub fn is_awaited(&self) -> bool {
-        self.is_awaited
     }
 
     /// A write of so many bytes was appended at this position.
@@ -50,11 +45,7 @@ impl Credit {
     }
 
     fn is_open(&self) -> bool {
-        match self.granted {
-            None => true,
-            Some(0) => false,
-            Some(granted) => self.bytes < granted.max(BYTES_MIN),
-        }
+        self.granted.is_none_or(|granted| self.bytes < granted.max(BYTES_MIN))
     }
 }
 
@@ -66,24 +57,22 @@ mod tests {
     fn writes_wait_until_enough_is_acknowledged_and_are_told_once() {
         let (mut credit, granted) = (Credit::default(), Some(2 * BYTES_MIN));
         (1..=3).for_each(|position| credit.spend(position, BYTES_MIN));
-        assert!(credit.admits(), "no bound was named");
+        assert!(credit.ask(), "no bound was named");
         assert!(!credit.renew(0, granted));
-        assert!(!credit.admits());
+        assert!(!credit.ask());
         assert!(!credit.renew(1, granted));
-        assert!(credit.is_awaited());
         assert!(credit.renew(2, granted));
-        assert!(credit.admits());
+        assert!(credit.ask());
         assert!(!credit.renew(3, granted));
     }
 
     #[test]
-    fn who_grants_little_is_sent_the_least_and_who_grants_nothing_nothing() {
+    fn who_grants_nothing_is_sent_a_little_at_a_time() {
         let mut credit = Credit::default();
         credit.renew(0, Some(0));
-        assert!(!credit.admits());
         credit.spend(1, BYTES_MIN - 1);
-        assert!(credit.renew(0, Some(1)));
+        assert!(credit.ask());
         credit.spend(2, 1);
-        assert!(!credit.admits());
+        assert!(!credit.ask());
     }
 }

@@ -187,7 +187,7 @@ async fn answer(
 ) -> Result<bool, PeerError> {
     let answer = Answer { acknowledged, shortage: node.shortage(sender), credit: node.credit(), compared };
     writer.send(ANSWER, &answer.encode(writer.version())).await?;
-    Ok((answer.shortage.is_some() || answer.credit == Some(0)) && writer.version() >= SHORTAGE_SINCE)
+    Ok(answer.shortage.is_some() && writer.version() >= SHORTAGE_SINCE)
 }
 
 /// Waits for a frame to be applied, and tells the peer meanwhile that this node is at work.

@@ -29,6 +29,9 @@ use super::stopwatch::Stopwatch;
 /// trips of a fast network, and small beside a node's memory. (A large value that waits is shared with the store,
 /// so it takes memory of its own only once it is gone there.)
 pub const OUTBOX_BYTES_MAX: usize = 32 << 20;
+/// Pending bytes at which copies that nobody waits for are sent no more writes. Above what the others fill a lane to, or no
+/// copy could be made while they do.
+const OVERFLOW_BYTES: usize = OUTBOX_BYTES_MAX * 3 / 2;
 /// Bytes of messages after which a new frame begins, bytes: a frame is acknowledged as a whole, so small
 /// beside what an answer can wait for.
 const FRAME_BYTES: usize = 1 << 20;
@@ -282,28 +285,26 @@ impl Link {
         self.track(lane).pending.load(Ordering::Relaxed) as usize
     }
 
-    /// A lane takes no more writes for now. A broken link takes all, and keeps none.
+    /// A lane takes no more writes for now.
     #[must_use]
     pub fn is_full(&self, lane: Lane) -> bool {
-        self.pending_in(lane) >= OUTBOX_BYTES_MAX && !self.is_broken()
+        self.pending_in(lane) >= OUTBOX_BYTES_MAX
     }
 
-    /// One of the two is full.
+    /// A lane holds far more than writes that wait for room bring. One value does not count, however large: else a
+    /// stream that comes to it would begin again and again.
     #[must_use]
-    pub fn has_full_lane(&self) -> bool {
-        self.is_full(Lane::Small) || self.is_full(Lane::Large)
+    pub fn overflows(&self) -> bool {
+        let largest = || lock(&self.outbox).large.iter().map(|frame| frame.messages.len()).max();
+        let over = self.pending_in(Lane::Large).checked_sub(OVERFLOW_BYTES);
+        self.pending_in(Lane::Small) >= OVERFLOW_BYTES
+            || over.is_some_and(|over| largest().is_some_and(|it| it <= over))
     }
 
     /// Has the peer room for a large write? If not, [`Self::grant`] tells when it has.
     #[must_use]
-    pub fn has_credit(&self) -> bool {
-        self.is_broken() || lock(&self.outbox).credit.admits()
-    }
-
-    /// Some writes cannot go on before the peer has taken something.
-    #[must_use]
-    pub fn holds_up_writes(&self) -> bool {
-        self.has_full_lane() || lock(&self.outbox).credit.is_awaited()
+    pub fn ask_for_credit(&self) -> bool {
+        lock(&self.outbox).credit.ask()
     }
 
     /// The peer grants so many bytes beyond what it has acknowledged. True if writes that wait may go on.

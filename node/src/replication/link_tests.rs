@@ -191,3 +191,13 @@ async fn a_recheck_before_the_wait_begins_is_not_missed() {
     let (waited, ()) = tokio::join!(link.wait(place, link.rechecks()), async { link.recheck() });
     assert_eq!(waited, Err(Broken));
 }
+
+#[test]
+fn one_value_is_no_overflow_however_large() {
+    let link = Link::new(NodeId(2), Incarnation(1));
+    append(&link, 7, OVERFLOW_BYTES);
+    append(&link, 7, OVERFLOW_BYTES / 2);
+    assert!(!link.overflows());
+    append(&link, 7, OVERFLOW_BYTES / 2);
+    assert!(link.overflows());
+}

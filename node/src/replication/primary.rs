@@ -90,20 +90,20 @@ impl Primary {
         Self { era, frozen: None, membership_epoch, copies: Copies::default(), waiting: Waiting::default() }
     }
 
-    /// May a command be executed now? Writes need every required copy in step, and room on every link that they
-    /// go to; reads need to know that nothing unacknowledged can be seen, or what to wait for.
+    /// May a command be executed now? Writes need every required copy in step, with room on its link;
+    /// reads need to know that nothing unacknowledged can be seen, or what to wait for.
     #[must_use]
     pub fn admits(&self, is_write: bool) -> Admission {
         let is_ready = |copy: &PeerCopy| match &copy.stage {
-            Stage::Live { link, .. } if !link.is_broken() => true,
+            Stage::Live { link, sent, .. } if !link.is_broken() => {
+                !is_write || !link.is_full(link.lane_after(*sent))
+            }
             Stage::Live { link, sent, .. } => !is_write && link.has_acknowledged(*sent),
             Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } | Stage::Streaming { .. } => {
                 !is_write && copy.is_clean
             }
         };
-        let admits =
-            |copy: &PeerCopy| (!copy.is_required || is_ready(copy)) && (!is_write || copy.has_room());
-        let are_ready = || self.copies.iter().all(admits);
+        let are_ready = || self.copies.iter().all(|copy| !copy.is_required || is_ready(copy));
         if self.frozen.is_none() && (!is_write && self.copies.are_settled() || are_ready()) {
             Admission::Ready
         } else {
@@ -111,9 +111,15 @@ impl Primary {
         }
     }
 
-    /// The links that a write goes to.
-    pub fn fed_links(&self) -> impl Iterator<Item = &Arc<Link>> {
-        self.copies.iter().filter_map(PeerCopy::fed_link)
+    /// Does a command have to wait because the link of a required copy has no room for it? Such copies are marked.
+    pub fn hold_up_unless(&mut self, has_room: impl Fn(&Link) -> bool) -> bool {
+        let mut waits = false;
+        for copy in self.copies.iter_mut().filter(|copy| copy.is_required) {
+            if copy.link().is_some_and(|link| !link.is_broken() && !has_room(link)) {
+                (copy.has_held_up, waits) = (true, true);
+            }
+        }
+        waits
     }
 
     /// Numbers the effects of one command and sends them to the copies. Called under the lock under
@@ -128,6 +134,11 @@ impl Primary {
         let (era, first) = (self.era, history.sequence() + 1);
         effects.places().for_each(|place| history.step(place));
         for copy in self.copies.iter_mut() {
+            copy.has_held_up = false;
+            if copy.is_outrun() {
+                // Nothing more is sent until it has come as far as the question.
+                copy.ask_again(partition, era, history);
+            }
             match &mut copy.stage {
                 Stage::Live { link, sent, .. } => {
                     let body = Body::Effects { first, count: effects.count() as u32, bytes: effects.rope() };

@@ -29,7 +29,6 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
-use korum_protocol::peer::piece::PIECE_BYTES;
 use tokio::sync::Notify;
 
 use self::here::Here;
@@ -231,17 +230,12 @@ impl Node {
         Some(Shortage { bytes, is_pressing: excess.is_pressing() })
     }
 
-    /// Bytes of large writes that each primary may have under way to this node; `None` without a limit. 0 says that they
-    /// wait, as they would if this node were their primary.
+    /// Bytes of large writes that each primary may have under way to this node; `None` without a limit.
     #[must_use]
     pub fn credit(&self) -> Option<u64> {
         let limit = Some(self.live.maxmemory()).filter(|&limit| limit > 0)?;
-        let swell = &self.limit.swell;
-        if swell.holds_up(PIECE_BYTES, limit, || self.clock().now()) && self.policy().is_some() {
-            return Some(0);
-        }
         let primaries = self.view_guard().map.nodes.len().saturating_sub(1).max(1);
-        Some((swell.spare(limit) / primaries as u64).max(1))
+        Some(self.limit.swell.spare(limit) / primaries as u64)
     }
 
     /// Makes room for a command that brings so many bytes, if there is none: for a bounded time. To be called without
