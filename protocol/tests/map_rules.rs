@@ -470,6 +470,29 @@ fn a_user_is_changed_by_who_has_seen_it_last() {
 }
 
 #[test]
+fn a_change_whose_answer_was_lost_shows_in_the_view_until_another_one_replaces_it() {
+    let user = |view: &View, rules: Option<&str>| MapChange::SetUser {
+        name: "bob".to_owned(),
+        seen: view.users.get("bob").map_or(Epoch(0), |user| user.since),
+        rules: rules.map(|rules| korum_protocol::acl::Rules::parse(rules).unwrap().to_string()),
+    };
+    let setting = |view: &View, value: Option<&str>| MapChange::SetForNodes {
+        seen: view.map.node_setting_changes(),
+        values: vec![("motto".to_owned(), value.map(str::to_owned))],
+    };
+    for change_to in [user, setting] {
+        let (mut view, mut earlier) = (cluster(1, 64, 1, 7), None);
+        for value in [Some("on ~a* +get"), Some("off"), None] {
+            let change = change_to(&view, value);
+            assert!(!view.shows(&change));
+            view = apply(&view, &change);
+            assert!(view.shows(&change));
+            assert!(earlier.replace(change).is_none_or(|earlier| !view.shows(&earlier)));
+        }
+    }
+}
+
+#[test]
 fn settings_of_nodes_change_together_and_once() {
     let view = cluster(1, 64, 1, 7);
     let set = |seen: u64, values: &[(&str, Option<&str>)]| MapChange::SetForNodes {

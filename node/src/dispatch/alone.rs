@@ -30,6 +30,8 @@ use korum_raft::ProposeError;
 
 /// How long a proposal of an operator may take.
 const PROPOSE_WAIT: Duration = Duration::from_secs(5);
+/// So long a change that got no answer may take to show in the map.
+const SHOWN_WAIT: Duration = Duration::from_secs(1);
 
 /// Must it be run between batches?
 #[must_use]
@@ -193,7 +195,7 @@ pub(super) async fn agree<E: From<String>>(
     let until = node.clock().now() + PROPOSE_WAIT;
     loop {
         let Some(change) = decide()? else { return Ok(false) };
-        match node.cluster().propose(change, PROPOSE_WAIT).await {
+        match node.cluster().propose(change.clone(), PROPOSE_WAIT).await {
             Ok(epoch) => {
                 let _ = node.reached(epoch, PROPOSE_WAIT).await;
                 return Ok(true);
@@ -203,6 +205,12 @@ pub(super) async fn agree<E: From<String>>(
             }
             Err(ProposeError::Refused(refusal)) => return Err(format!("ERR {refusal}").into()),
             Err(error @ ProposeError::Unknown(_)) => {
+                // Mostly only the answer was lost, as when the leader has left.
+                let mut epochs = node.watch_view();
+                let shown = epochs.wait_for(|_| node.view().shows(&change));
+                if tokio::time::timeout(SHOWN_WAIT, shown).await.is_ok_and(|shown| shown.is_ok()) {
+                    return Ok(true);
+                }
                 return Err(format!("UNKNOWN {error}; see {shown_by} before you ask again").into());
             }
             Err(error) => return Err(format!("TRYAGAIN {error}; ask again").into()),

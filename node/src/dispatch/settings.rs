@@ -177,8 +177,7 @@ async fn agree(
     let change = move || -> Result<Option<MapChange>, String> {
         let view = node.view();
         let mut values = decide()?;
-        let present = |name: &str| view.map.node_settings().find(|(agreed, _)| *agreed == name);
-        values.retain(|(name, value)| present(name).map(|(_, value)| value) != value.as_deref());
+        values.retain(|(name, value)| view.map.node_setting(name) != value.as_deref());
         let seen = view.map.node_setting_changes();
         Ok((!values.is_empty()).then_some(MapChange::SetForNodes { seen, values }))
     };

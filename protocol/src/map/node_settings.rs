@@ -24,6 +24,12 @@ impl ClusterMap {
         from_here.map_while(|(name, value)| Some((name.strip_prefix(SETTING_NODE)?, value.as_str())))
     }
 
+    /// One of them.
+    #[must_use]
+    pub fn node_setting(&self, name: &str) -> Option<&str> {
+        self.settings.get(&format!("{SETTING_NODE}{name}")).map(String::as_str)
+    }
+
     /// How many times they were changed.
     #[must_use]
     pub fn node_setting_changes(&self) -> u64 {

@@ -100,6 +100,21 @@ impl View {
         Ok(settle(self, decided))
     }
 
+    /// Are a user, or settings of nodes, as this change wants them? For who has got no answer to it. False for any other
+    /// kind of change.
+    #[must_use]
+    pub fn shows(&self, change: &MapChange) -> bool {
+        match change {
+            MapChange::SetUser { name, rules, .. } => {
+                self.users.get(name).map(|user| user.rules.to_string()) == *rules
+            }
+            MapChange::SetForNodes { values, .. } => {
+                values.iter().all(|(name, value)| self.map.node_setting(name) == value.as_deref())
+            }
+            _ => false,
+        }
+    }
+
     /// The first view of a cluster, from a `Create`.
     ///
     /// # Errors
