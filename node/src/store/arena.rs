@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = 7 << 10;
 const CHUNK_BITS: u32 = CHUNK_BYTES.next_power_of_two().ilog2();
 const IN_CHUNK: usize = (1 << CHUNK_BITS) - 1;
 /// Offsets have so many bits.
-pub(super) const OFFSET_BITS: u32 = 30;
+const OFFSET_BITS: u32 = 30;
 
 /// Bytes, only ever appended.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Arena {
     /// The first chunk, which is the only one of most segments with few keys: it is found without a step more.
     first: Box<[u8]>,
     /// The others.
-    more: Vec<Box<[u8]>>,
+    more: Box<[Box<[u8]>]>,
     /// Bytes used of the last chunk.
     last: u32,
     /// Bytes used of all chunks.
@@ -52,7 +52,7 @@ impl Arena {
 
     /// Bytes allocated.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.allocated as usize + self.more.capacity() * size_of::<Box<[u8]>>()
+        self.allocated as usize + size_of_val(&*self.more)
     }
 
     fn chunk_count(&self) -> usize {
@@ -103,7 +103,7 @@ impl Arena {
         if self.first.is_empty() {
             self.first = chunk;
         } else {
-            self.more.push(chunk);
+            self.more = std::mem::take(&mut self.more).into_iter().chain([chunk]).collect();
         }
         self.allocated += bytes as u32;
         self.last = 0;
@@ -193,7 +193,9 @@ impl Arena {
     /// Keeps what ends at `end`, so many bytes of entries.
     pub(super) fn truncate(&mut self, end: usize, used: usize) {
         let (count, last) = ((end >> CHUNK_BITS) + 1, end & IN_CHUNK);
-        self.allocated -= self.more.drain(count - 1..).map(|chunk| chunk.len() as u32).sum::<u32>();
+        let mut more = std::mem::take(&mut self.more).into_vec();
+        self.allocated -= more.drain(count - 1..).map(|chunk| chunk.len() as u32).sum::<u32>();
+        self.more = more.into();
         (self.last, self.used) = (last as u32, used as u32);
         // As much room as a new one would have.
         let fits = fitting((last + used / 32).min(CHUNK_BYTES));

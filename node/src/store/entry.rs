@@ -5,7 +5,7 @@
 //! entries (`segment`).
 //!
 //! ```text
-//! flags 1 | access 4 | key length 1 or 2 | value length 1 or 2 | [deadline 6] | key | value
+//! flags 1 | access 3 | heat 1 | key length 1 or 2 | value length 1 or 2 | [deadline 6] | key | value
 //! ```
 //! so a key of 16 bytes with a value of 64 takes 87 bytes, and a deadline 6 more. A value that is neither a short string
 //! nor a small collection is elsewhere, and its number stands in its place.
@@ -15,6 +15,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::collection::Collection;
+use super::evict::Heat;
 use super::garbage::LARGE_VALUE_BYTES;
 use super::hash::Hash;
 use super::inline::{BYTES, Inline};
@@ -27,7 +28,12 @@ const PACKED_BYTES_MAX: usize = 512;
 /// Longest key in a packed entry, bytes.
 const KEY_BYTES_MAX: usize = 384;
 const ACCESS: usize = 1;
+const HEAT: usize = 4;
 const LENGTHS: usize = 5;
+/// An access mark is Unix seconds modulo this, 194 days, as that of Redis.
+const ACCESS_PERIOD: u32 = 1 << (8 * (HEAT - ACCESS));
+/// The longest that a key is seen to be idle, seconds. Marks beyond it lie ahead: the clock was set back.
+const IDLE_SECONDS_MAX: u32 = ACCESS_PERIOD - 24 * 60 * 60;
 const DEADLINE_BYTES: usize = 6;
 /// Stands for no deadline where there is room for one.
 const DEADLINE_NONE: u64 = (1 << (8 * DEADLINE_BYTES)) - 1;
@@ -36,7 +42,7 @@ const NUMBER_BYTES: usize = 4;
 const DEADLINE: u8 = 1;
 const LONG_KEY: u8 = 1 << 1;
 const LONG_VALUE: u8 = 1 << 2;
-const MAIN: u8 = 1 << 3;
+const USED: u8 = 1 << 3;
 const DEAD: u8 = 1 << 4;
 /// The kind is in the top bits: that of the value's bytes (`inline`), or one of the following. Zero is none, so that a
 /// zero is not the begin of an entry.
@@ -130,10 +136,14 @@ impl<'a> EntryRef<'a> {
         self.bytes[0] & DEAD != 0
     }
 
-    /// Whether it has shown that it is used more than once: what an eviction lets stay longer.
-    #[must_use]
-    pub fn is_main(self) -> bool {
-        self.bytes[0] & MAIN != 0
+    /// Whether it was used since the hand of evictions came by.
+    pub(super) fn was_used(self) -> bool {
+        self.bytes[0] & USED != 0
+    }
+
+    /// What was known of its uses then.
+    pub(super) fn heat(self) -> Heat {
+        Heat(self.bytes[HEAT])
     }
 
     /// The number under which its value is kept elsewhere.
@@ -260,11 +270,18 @@ impl<'a> EntryRef<'a> {
         self.field_deadline_ms().map_or(key, |field| field.min(key))
     }
 
-    /// The mark of its last access: Unix seconds.
+    /// The mark of its last access: the low 24 bits of Unix seconds.
     #[must_use]
     pub fn access(self) -> u32 {
-        let mark = &self.bytes[ACCESS..LENGTHS];
-        u32::from_le_bytes([mark[0], mark[1], mark[2], mark[3]])
+        let mark = &self.bytes[ACCESS..HEAT];
+        u32::from_le_bytes([mark[0], mark[1], mark[2], 0])
+    }
+
+    /// Seconds from its last access until `now`, Unix seconds. After 193 days they begin anew.
+    #[must_use]
+    pub fn idle_seconds(self, now: u32) -> u32 {
+        let idle = now.wrapping_sub(self.access()) % ACCESS_PERIOD;
+        if idle > IDLE_SECONDS_MAX { 0 } else { idle }
     }
 
     /// Bytes of its own, wherever they are.
@@ -282,11 +299,18 @@ impl<'a> EntryRef<'a> {
     }
 }
 
-/// Marks an access.
+/// Marks an access that is no use.
+#[inline]
+pub(super) fn set_access(entry: &mut [u8], access: u32) {
+    entry[ACCESS..HEAT].copy_from_slice(&access.to_le_bytes()[..HEAT - ACCESS]);
+}
+
+/// Marks an access and a use. A key that is read all the time is written once a second.
+#[inline]
 pub(super) fn touch(entry: &mut [u8], access: u32) {
-    let (mark, access) = (&mut entry[ACCESS..LENGTHS], access.to_le_bytes());
-    if *mark != access {
-        mark.copy_from_slice(&access);
+    let marked = (access << u8::BITS | u32::from(entry[0] | USED)).to_le_bytes();
+    if entry[..HEAT] != marked {
+        entry[..HEAT].copy_from_slice(&marked);
     }
 }
 
@@ -295,9 +319,11 @@ pub(super) fn bury(entry: &mut [u8]) {
     entry[0] |= DEAD;
 }
 
-/// Marks it as one that is used more than once.
-pub(super) fn set_main(entry: &mut [u8]) {
-    entry[0] |= MAIN;
+/// The hand of evictions has come by, and has counted its use.
+#[inline]
+pub(super) fn set_heat(entry: &mut [u8], heat: Heat) {
+    entry[0] &= !USED;
+    entry[HEAT] = heat.0;
 }
 
 /// Names another number for what is kept elsewhere.
@@ -353,14 +379,15 @@ pub(super) struct Draft<'a> {
     /// Unix ms.
     pub(super) deadline_ms: Option<u64>,
     pub(super) access: u32,
-    pub(super) is_main: bool,
+    pub(super) heat: Heat,
+    pub(super) was_used: bool,
     /// It was changed, and may be again: it gets some room beside it.
     pub(super) is_roomy: bool,
 }
 
 impl<'a> Draft<'a> {
     fn new(key: &'a [u8], content: Content<'a>, deadline_ms: Option<u64>, access: u32) -> Self {
-        Self { key, content, deadline_ms, access, is_main: false, is_roomy: false }
+        Self { key, content, deadline_ms, access, heat: Heat::default(), was_used: false, is_roomy: false }
     }
 
     /// Copies `value`, straight to its place if it is short.
@@ -448,8 +475,9 @@ impl<'a> Draft<'a> {
             | flag(has_deadline, DEADLINE)
             | flag(is_long(key_len), LONG_KEY)
             | flag(is_long(value_len), LONG_VALUE)
-            | flag(self.is_main, MAIN);
-        entry[ACCESS..LENGTHS].copy_from_slice(&self.access.to_le_bytes());
+            | flag(self.was_used, USED);
+        set_access(entry, self.access);
+        entry[HEAT] = self.heat.0;
         let mut at = LENGTHS;
         for len in [key_len, value_len] {
             entry[at] = len as u8;
@@ -492,7 +520,7 @@ impl<'a> Draft<'a> {
         let at = layout(entry);
         let old = match self.content {
             Content::Packed(short) if kind < KIND_WIDE && short.fits(at.end - at.value) => {
-                entry[0] = short.kind() << KIND_SHIFT | entry[0] & (DEADLINE | LONG_KEY | LONG_VALUE | MAIN);
+                entry[0] = short.kind() << KIND_SHIFT | entry[0] & (DEADLINE | LONG_KEY | LONG_VALUE | USED);
                 short.write(&mut entry[at.value..at.end]);
                 None
             }
@@ -502,7 +530,8 @@ impl<'a> Draft<'a> {
             }
             _ => return Err(self),
         };
-        touch(entry, self.access);
+        entry[0] |= if self.was_used { USED } else { 0 };
+        set_access(entry, self.access);
         put_deadline(entry, self.deadline_ms);
         Ok(old)
     }

@@ -12,7 +12,6 @@
 //! no trace.
 
 use super::allocator::fitting;
-use super::arena::OFFSET_BITS;
 use super::gather::Mover;
 
 /// References of a group.
@@ -22,34 +21,19 @@ const SLOT_BITS: u32 = 4;
 const GROUP_BYTES: usize = size_of::<Group>();
 /// References for which an index of 5 KiB has room: few indexes ever have more.
 pub(super) const REFERENCES_MAX: usize = 840;
-/// The highest use counter.
-pub(super) const COUNTER_MAX: u8 = 3;
 
-/// Where an entry begins, and how often it was used lately.
+/// Where an entry begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Reference(u32);
 
 impl Reference {
-    pub(super) fn new(offset: usize, counter: u8) -> Self {
-        Self(offset as u32 | u32::from(counter) << OFFSET_BITS)
+    pub(super) fn new(offset: usize) -> Self {
+        Self(offset as u32)
     }
 
     #[inline]
     pub(super) fn offset(self) -> usize {
-        (self.0 & ((1 << OFFSET_BITS) - 1)) as usize
-    }
-
-    #[inline]
-    pub(super) fn counter(self) -> u8 {
-        (self.0 >> OFFSET_BITS) as u8
-    }
-
-    /// Counts a use, as far as they are counted.
-    #[inline]
-    pub(super) fn count_use(&mut self) {
-        if self.counter() < COUNTER_MAX {
-            self.0 += 1 << OFFSET_BITS;
-        }
+        self.0 as usize
     }
 }
 
@@ -287,7 +271,7 @@ mod tests {
         fn it_has_what_was_put_in_and_not_taken_out(steps in proptest::collection::vec(0..300usize, 1..900)) {
             let (mut index, mut model) = (Index::default(), BTreeSet::new());
             for offset in steps {
-                let reference = Reference::new(offset, 0);
+                let reference = Reference::new(offset);
                 match index.find(hash(reference), |found| found == reference) {
                     Some(place) => {
                         prop_assert_eq!(index.get(place), Some(reference));
@@ -307,12 +291,12 @@ mod tests {
             prop_assert_eq!(&all, &model);
             prop_assert_eq!(index.iter_mut().count(), model.len());
             for offset in 0..300 {
-                let wanted = Reference::new(offset, 0);
+                let wanted = Reference::new(offset);
                 prop_assert_eq!(index.find(hash(wanted), |it| it == wanted).is_some(), all.contains(&offset));
                 prop_assert_eq!(index.iter_hash(hash(wanted)).any(|it| it == wanted), all.contains(&offset));
             }
             for offset in all {
-                let wanted = Reference::new(offset, 0);
+                let wanted = Reference::new(offset);
                 let place = index.find(hash(wanted), |it| it == wanted).expect("it is there");
                 index.remove(hash(wanted), place);
             }

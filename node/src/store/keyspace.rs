@@ -293,7 +293,7 @@ impl Keyspace {
         let Some(slot) = self.table.find(place.position, place.key) else {
             self.counts.add(room);
             self.counts.move_deadline(room, None, new);
-            draft.is_main = self.ghost.take(place.position);
+            draft.heat = self.ghost.take(place.position);
             return self.table.insert(place.position, draft);
         };
         self.end_parts_of(place.key);

@@ -6,8 +6,8 @@
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
-//! least of the last looks, so that buffers that come and go push no data out. What the node itself needs counts for
-//! half of the limit at most, so that small limits leave room for data.
+//! least of the last looks, so that buffers that come and go push no data out. A limit that is too small for the
+//! node itself cannot be kept anyway, and leaves room for data.
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
 //! copies of says so to their primaries, and they evict for it.
@@ -48,6 +48,8 @@ pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'max
 const OUT_OF_MEMORY_THERE: &str =
     "OOM command not allowed when used memory > 'maxmemory' on another node that has a copy.";
 
+/// So much of any limit is for data, bytes, and a quarter of the rest, whatever the node needs itself.
+const ROOM_MIN: u64 = 8 << 20;
 /// Pause of making room while others have to do something.
 const ROUND: Duration = Duration::from_millis(2);
 /// Looks of which the least counts.
@@ -148,7 +150,7 @@ impl Limit {
     #[must_use]
     fn used(&self, data: u64, limit: u64) -> u64 {
         let base = self.base.load(Relaxed);
-        let base = if limit == 0 { base } else { base.min(limit / 2) };
+        let base = if limit == 0 { base } else { base.min(limit.saturating_sub(ROOM_MIN) / 4 * 3) };
         base + data + data / 1024 * self.loss.load(Relaxed)
     }
 
@@ -310,6 +312,13 @@ pub async fn run(node: Arc<Node>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_higher_limit_leaves_more_for_data_and_from_some_size_on_the_node_counts_in_full() {
+        let limit = Limit { base: AtomicU64::new(24 << 20), ..Limit::new(0) };
+        let room = |mib: u64| mib - (limit.used(0, mib << 20) >> 20);
+        assert_eq!([1, 8, 12, 24, 40, 100].map(room), [1, 8, 9, 12, 16, 76]);
+    }
 
     #[test]
     fn what_the_node_needs_itself_is_never_nothing() {

@@ -4,7 +4,7 @@
 //! Not here: which segments there are (`table`), the bytes of an entry (`entry`).
 //!
 //! ```text
-//! index (hash -> 4 bytes: use counter 2 | offset 30)  -->  arena: entry, entry, dead, entry …  -->  wide values
+//! index (hash -> offset)  -->  arena: entry, entry, dead, entry …  -->  wide values
 //! ```
 //! Entries stand in the order in which they were written, the oldest first. One that is removed or written anew stays as
 //! a dead one until an eighth of the arena is dead; then the others move together, in their order.
@@ -15,8 +15,9 @@ use smallvec::SmallVec;
 
 use super::arena::Arena;
 use super::entry::{self, Draft, EntryRef, Taken};
+use super::evict::Heat;
 use super::gather::{Cursor, Mover};
-use super::index::{COUNTER_MAX, Index, REFERENCES_MAX, Reference};
+use super::index::{Index, REFERENCES_MAX, Reference};
 use super::keyspace::{Seen, seconds};
 use super::near;
 use super::position::HashPosition;
@@ -56,12 +57,12 @@ pub(super) struct Segment {
     pub(super) depth: u32,
     /// Bytes of dead entries.
     dead: u32,
-    /// What living entries of the main queue take, bytes.
-    main: usize,
     /// No deadline of a key or of a field lies before this moment, Unix ms.
     pub(super) soonest: u64,
     wide: WideValues,
 }
+
+const _: () = assert!(size_of::<Segment>() <= 2 * near::LINE_BYTES);
 
 impl Segment {
     pub(super) fn new(depth: u32) -> Self {
@@ -69,7 +70,6 @@ impl Segment {
             index: Index::default(),
             depth,
             dead: 0,
-            main: 0,
             soonest: u64::MAX,
             arena: Arena::default(),
             wide: WideValues::default(),
@@ -107,11 +107,6 @@ impl Segment {
         self.living_bytes() + self.wide.heap_bytes()
     }
 
-    /// What those take of them that are in the small queue, without its share of what is common to all.
-    pub(super) fn small_bytes(&self) -> usize {
-        self.living_bytes() + self.wide.value_bytes() - self.main
-    }
-
     /// All allocations, bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         self.index.heap_bytes() + self.arena.heap_bytes() + self.wide.heap_bytes()
@@ -129,8 +124,9 @@ impl Segment {
         (has_entries || self.living_bytes() + more > SEGMENT_BYTES_MAX) && self.depth < DEPTH_MAX
     }
 
+    /// The entry that begins at this offset of the arena.
     #[inline]
-    fn at(&self, offset: usize) -> EntryRef<'_> {
+    pub(super) fn at(&self, offset: usize) -> EntryRef<'_> {
         EntryRef::new(self.arena.at(offset), &self.wide)
     }
 
@@ -189,7 +185,7 @@ impl Segment {
     }
 
     /// All entries, with their places in the arena.
-    pub(super) fn living(&self) -> impl Iterator<Item = (Range<usize>, EntryRef<'_>)> {
+    fn living(&self) -> impl Iterator<Item = (Range<usize>, EntryRef<'_>)> {
         let mut at = 0;
         std::iter::from_fn(move || {
             loop {
@@ -210,7 +206,6 @@ impl Segment {
         let offset = self.reference(place).offset();
         let entry = self.at(offset);
         if let Some(string) = entry.living_string(now_ms) {
-            self.count_use(place);
             let entry = self.arena.at_mut(offset);
             entry::touch(entry, seconds(now_ms));
             return Seen::String(StringRef::Bytes(&entry[string]));
@@ -229,16 +224,14 @@ impl Segment {
     /// Marks an access, and counts it as a use.
     #[inline]
     pub(super) fn touch(&mut self, bucket: usize, access: u32) {
-        let Some(reference) = self.index.get_mut(bucket) else { return };
-        reference.count_use();
-        let offset = reference.offset();
+        let offset = self.reference(bucket).offset();
         entry::touch(self.arena.at_mut(offset), access);
     }
 
     /// Marks an access that is no use.
     pub(super) fn set_access(&mut self, bucket: usize, access: u32) {
         let offset = self.reference(bucket).offset();
-        entry::touch(self.arena.at_mut(offset), access);
+        entry::set_access(self.arena.at_mut(offset), access);
     }
 
     fn note_due(&mut self, due: u64) {
@@ -249,18 +242,9 @@ impl Segment {
     fn append(&mut self, draft: Draft<'_>) -> usize {
         self.note_due(draft.first_due());
         let draft = if self.arena.used() > PACKED_ARENA_MAX { draft.widened() } else { draft };
-        let ((offset, place), is_main) = (self.arena.push(draft.packed_len()), draft.is_main);
+        let (offset, place) = self.arena.push(draft.packed_len());
         draft.write(place, &mut self.wide);
-        if is_main {
-            self.main += self.main_bytes_of(offset);
-        }
         offset
-    }
-
-    /// What an entry takes, if it is in the main queue.
-    fn main_bytes_of(&self, offset: usize) -> usize {
-        let entry = self.at(offset);
-        if entry.is_main() { entry.heap_bytes() } else { 0 }
     }
 
     /// Writes an entry whose key is not there.
@@ -269,7 +253,7 @@ impl Segment {
         if self.index.len() == self.index.room() {
             self.fetch_entries();
         }
-        self.index.insert(hash, Reference::new(offset, 0), hashes(seed, &self.arena, &self.wide));
+        self.index.insert(hash, Reference::new(offset), hashes(seed, &self.arena, &self.wide));
     }
 
     /// Overwrites an entry in its place, if there is room; see [`Draft::overwrite`].
@@ -280,26 +264,19 @@ impl Segment {
         draft: Draft<'a>,
     ) -> Result<Option<Value>, Draft<'a>> {
         let (due, offset) = (draft.first_due(), self.reference(bucket).offset());
-        let before = self.main_bytes_of(offset);
         let old = draft.overwrite(self.arena.at_mut(offset), &mut self.wide)?;
-        self.main = self.main + self.main_bytes_of(offset) - before;
         self.note_due(due);
         Ok(old)
-    }
-
-    pub(super) fn count_use(&mut self, bucket: usize) {
-        if let Some(reference) = self.index.get_mut(bucket) {
-            reference.count_use();
-        }
     }
 
     /// Writes an entry anew, behind all others; the old value is returned if it was kept beside the arena.
     pub(super) fn replace(&mut self, bucket: usize, mut draft: Draft<'_>) -> Option<Value> {
         let reference = self.reference(bucket);
-        draft.is_main = self.get(bucket).is_main();
+        draft.heat = self.get(bucket).heat();
+        draft.was_used |= self.get(bucket).was_used();
         let old = self.bury(reference.offset());
         let offset = self.append(draft);
-        self.refer(bucket, Reference::new(offset, reference.counter()));
+        self.refer(bucket, Reference::new(offset));
         self.tidy();
         old
     }
@@ -335,23 +312,15 @@ impl Segment {
         number: u32,
         change: impl FnOnce(&mut Value) -> R,
     ) -> R {
-        let offset = self.reference(bucket).offset();
-        let before = self.main_bytes_of(offset);
         let result = self.wide.change(number, |wide| change(wide.value_mut()));
-        self.main = self.main + self.main_bytes_of(offset) - before;
         self.note_due(self.get(bucket).first_due());
         result
     }
 
     /// The value of an entry that is removed or written anew at once.
     fn take_value(&mut self, bucket: usize) -> Value {
-        let entry = self.get(bucket);
-        let is_main = entry.is_main();
-        match entry.wide_number().and_then(|number| self.wide.remove(number)) {
-            Some(wide) => {
-                self.main -= if is_main { wide.heap_bytes() } else { 0 };
-                wide.into_value()
-            }
+        match self.get(bucket).wide_number().and_then(|number| self.wide.remove(number)) {
+            Some(wide) => wide.into_value(),
             None => self.get(bucket).to_value(),
         }
     }
@@ -378,7 +347,6 @@ impl Segment {
     fn bury(&mut self, offset: usize) -> Option<Value> {
         let entry = self.at(offset);
         let (len, number) = (entry.packed_len(), entry.wide_number());
-        self.main -= self.main_bytes_of(offset);
         entry::bury(self.arena.at_mut(offset));
         self.dead += len as u32;
         number.and_then(|number| self.wide.remove(number)).map(|wide| wide.into_value())
@@ -435,7 +403,7 @@ impl Segment {
     }
 
     /// Takes an entry of another segment over.
-    fn adopt(&mut self, seed: u64, hash: u64, source: &mut Segment, offset: usize, counter: u8) {
+    fn adopt(&mut self, seed: u64, hash: u64, source: &mut Segment, offset: usize) {
         let entry = source.at(offset);
         let (number, bytes) = (entry.wide_number(), entry.packed());
         self.note_due(entry.first_due());
@@ -444,13 +412,22 @@ impl Segment {
         if let Some(kept) = number.and_then(|number| source.wide.remove(number)) {
             entry::set_number(place, self.wide.insert(kept));
         }
-        self.main += self.main_bytes_of(moved);
-        self.index.insert(hash, Reference::new(moved, counter), hashes(seed, &self.arena, &self.wide));
+        self.index.insert(hash, Reference::new(moved), hashes(seed, &self.arena, &self.wide));
     }
 
-    /// How often the entry at `offset` was used lately, up to three.
-    pub(super) fn uses(&self, seed: u64, offset: usize, entry: EntryRef<'_>) -> u8 {
-        self.counter_at(hash_of(seed, entry), offset)
+    /// Shows all entries with their offsets, the oldest first, and gives each the heat that is returned for it.
+    #[inline]
+    pub(super) fn pass(&mut self, mut heat_of: impl FnMut(usize, EntryRef<'_>) -> Heat) {
+        self.fetch_entries();
+        let mut at = 0;
+        while let Some(offset) = self.arena.next(at) {
+            let entry = self.at(offset);
+            at = offset + entry.packed_len();
+            if !entry.is_dead() {
+                let heat = heat_of(offset, entry);
+                entry::set_heat(self.arena.at_mut(offset), heat);
+            }
+        }
     }
 
     /// Moves the living entries together if what is dead counts, beside all that they take.
@@ -458,11 +435,6 @@ impl Segment {
         if DEAD_PART * self.dead as usize > self.entry_bytes() {
             self.compact();
         }
-    }
-
-    fn counter_at(&self, hash: u64, offset: usize) -> u8 {
-        let place = self.index.find(hash, |reference| reference.offset() == offset);
-        place.map_or(0, |place| self.reference(place).counter())
     }
 
     /// Splits it by the bit of positions behind `depth - 1` bits.
@@ -482,8 +454,7 @@ impl Segment {
         });
         for (offset, position) in all {
             let hash = position.table_hash();
-            let counter = self.counter_at(hash, offset);
-            halves[position.prefix(depth) & 1].adopt(seed, hash, &mut self, offset, counter);
+            halves[position.prefix(depth) & 1].adopt(seed, hash, &mut self, offset);
         }
         halves
     }
@@ -493,24 +464,8 @@ impl Segment {
         let offsets: Vec<usize> = neighbour.living().map(|(place, _)| place.start).collect();
         for offset in offsets {
             let hash = hash_of(seed, neighbour.at(offset));
-            let counter = neighbour.counter_at(hash, offset);
-            self.adopt(seed, hash, &mut neighbour, offset, counter);
+            self.adopt(seed, hash, &mut neighbour, offset);
         }
-    }
-
-    /// Makes an entry the newest one of the main queue, with another use counter.
-    pub(super) fn requeue_main(&mut self, bucket: usize, counter: u8) {
-        let offset = self.reference(bucket).offset();
-        let copy: SmallVec<[u8; 512]> = self.at(offset).packed().into();
-        self.main -= self.main_bytes_of(offset);
-        let (moved, place) = self.arena.push(copy.len());
-        place.copy_from_slice(&copy);
-        entry::set_main(place);
-        self.main += self.main_bytes_of(moved);
-        entry::bury(self.arena.at_mut(offset));
-        self.dead += copy.len() as u32;
-        self.refer(bucket, Reference::new(moved, counter.min(COUNTER_MAX)));
-        self.tidy();
     }
 
     /// Moves scattered allocations from the cursor on; true if it has come to the end.
@@ -527,7 +482,7 @@ impl Segment {
     /// # Panics
     /// When one does not hold.
     pub(super) fn check(&self) {
-        let (mut living, mut used, mut at, mut wide, mut main) = (0, 0, 0, 0, 0);
+        let (mut living, mut used, mut at, mut wide) = (0, 0, 0, 0);
         while let Some(offset) = self.arena.next(at) {
             let entry = self.at(offset);
             at = offset + entry.packed_len();
@@ -536,7 +491,6 @@ impl Segment {
                 continue;
             }
             living += 1;
-            main += self.main_bytes_of(offset);
             assert!(entry.first_due() >= self.soonest, "no deadline is sooner than the soonest");
             if let Some(number) = entry.wide_number() {
                 assert!(self.wide.get(number).is_some(), "a value is where its entry says");
@@ -545,7 +499,6 @@ impl Segment {
         }
         assert_eq!((living, used), (self.index.len(), self.arena.used()), "entries and bytes of the arena");
         assert_eq!(wide, self.wide.len(), "values beside the arena");
-        assert_eq!(main, self.main, "bytes of the main queue");
         let referred: usize =
             self.index.iter().map(|reference| self.at(reference.offset()).packed_len()).sum();
         assert_eq!(referred, self.living_bytes(), "living bytes");
@@ -576,7 +529,7 @@ impl Moves {
         let until = self.chunks.get(chunk + 1).map_or(self.runs.len(), |next| *next as usize);
         let run = self.runs[first..until].partition_point(|(from, _)| *from as usize <= offset);
         let distance = self.runs[first + run - 1].1;
-        *reference = Reference::new((offset as u32).wrapping_add(distance) as usize, reference.counter());
+        *reference = Reference::new((offset as u32).wrapping_add(distance) as usize);
     }
 }
 

@@ -235,19 +235,17 @@ impl Table {
     /// Sets value and deadline of an entry; the old value is returned if it had allocations of its own.
     #[inline(always)]
     pub(super) fn replace(&mut self, position: HashPosition, slot: Slot, draft: Draft<'_>) -> Option<Value> {
-        let (slot, old) = self.rewrite(position, slot, draft);
-        self.segments[slot.segment].count_use(slot.bucket);
-        old
+        self.rewrite(position, slot, Draft { was_used: true, ..draft })
     }
 
-    /// The same, without a use; and where it is now.
+    /// The same, without a use.
     #[inline(always)]
-    fn rewrite(&mut self, position: HashPosition, slot: Slot, draft: Draft<'_>) -> (Slot, Option<Value>) {
+    fn rewrite(&mut self, position: HashPosition, slot: Slot, draft: Draft<'_>) -> Option<Value> {
         match self.on(slot.segment, |segment| segment.overwrite(slot.bucket, draft)) {
-            Ok(old) => (slot, old),
+            Ok(old) => old,
             Err(draft) => {
                 let slot = self.make_room_again(position, slot, draft.packed_len());
-                (slot, self.on(slot.segment, |segment| segment.replace(slot.bucket, draft)))
+                self.on(slot.segment, |segment| segment.replace(slot.bucket, draft))
             }
         }
     }
@@ -433,11 +431,9 @@ impl Table {
         }
     }
 
-    /// Makes an entry the newest one of the main queue of its segment, with another use counter.
-    pub(super) fn requeue_main(&mut self, position: HashPosition, key: &[u8], counter: u8) {
-        if let Some(slot) = self.find(position, key) {
-            self.on(slot.segment, |segment| segment.requeue_main(slot.bucket, counter));
-        }
+    /// The segment in which `position` lies, for changes that no account follows.
+    pub(super) fn segment_mut(&mut self, position: HashPosition) -> Option<&mut Segment> {
+        self.segment_index(position).map(|index| &mut self.segments[index])
     }
 
     /// Leaves little dead in the segment of `position`.

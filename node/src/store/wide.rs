@@ -168,11 +168,6 @@ impl WideValues {
         true
     }
 
-    /// Allocations of the values alone, bytes.
-    pub(super) fn value_bytes(&self) -> usize {
-        self.heap
-    }
-
     /// Allocations, bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         self.heap + self.rooms.capacity() * size_of::<Room>()

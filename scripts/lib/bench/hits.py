@@ -2,7 +2,7 @@
 
 Each line of a trace begins with a number: a key that is read and, if it is missing, written (SET NX GET).
 Theirs gets the limit under which it holds a share of all keys. Korum gets one under which it holds as many (`keys`), one
-that leaves as much for data (`room`), and the same (`limit`), of which a node needs up to half for itself.
+that leaves as much for data (`room`), and the same (`limit`), of which a node needs more for itself.
 Their clock of LRU ticks in seconds, so a fast replay is unfair to them: changes are against an exact LRU where that is better.
 """
 
@@ -16,6 +16,7 @@ from resp import Connection, encode
 
 ROW = 100  # requests under way: their buffers count as used memory
 WAYS = ("keys", "room", "limit")
+TRIES = 4  # to find the limit under which a node holds so many keys
 NOTHING = b"$-1\r\n"
 
 
@@ -61,7 +62,7 @@ def compare(theirs, korum, trace, share):
     room = theirs.room_for(keys)
     limit = theirs.limit_for(room)
     exact, (sampled, _) = lru_misses(trace, keys), theirs.play(trace, limit)
-    ours = [korum.play(trace, each) for each in (korum.limit_for(korum.room_for(keys)), korum.limit_for(room), limit)]
+    ours = [korum.play_holding(trace, keys), korum.play(trace, korum.limit_for(room)), korum.play(trace, limit)]
     changes = [100 * (misses / min(exact, sampled) - 1) for misses, _ in ours]
     return [keys, ours[0][1], 100 * exact / len(trace), 100 * sampled / len(trace), *changes]
 
@@ -116,7 +117,7 @@ class Cache:
 
 
 class Node(Cache):
-    """Of Korum: what it needs itself is measured, and counts for half of its limit at most."""
+    """Of Korum: what it needs itself is measured, and under a small limit counts only in part."""
 
     COUNTED = "used_memory_dataset"
 
@@ -125,4 +126,20 @@ class Node(Cache):
         server.call("CONFIG", "SET", "maxmemory-clients", 0)
 
     def limit_for(self, room):
-        return min(super().limit_for(room), 2 * (self.when_empty(self.COUNTED) + room))
+        limit = super().limit_for(room)
+        while True:
+            self.server.call("CONFIG", "SET", "maxmemory", limit)
+            needed = int(self.server.info()["used_memory"]) + room
+            if needed >= limit:
+                return limit
+            limit = needed
+
+    def play_holding(self, trace, keys):
+        """As `play`, under a limit that leaves so many keys, within 2 %: a full node also remembers evicted ones."""
+        room = self.room_for(keys)
+        for _ in range(TRIES):
+            misses, held = self.play(trace, self.limit_for(room))
+            if abs(held - keys) <= keys / 50:
+                break
+            room = room * keys // max(held, keys // 2, 1)
+        return misses, held

@@ -67,8 +67,8 @@ fn references(value: ValueRef<'_>) -> i64 {
 /// `OBJECT IDLETIME key`: seconds since the last access.
 pub fn object_idletime(call: &mut Call<'_>) {
     let now = seconds(call.now_ms);
-    if let Some(access) = object(call).map(EntryRef::access) {
-        call.reply.integer(i64::from(now.saturating_sub(access)));
+    if let Some(idle) = object(call).map(|entry| entry.idle_seconds(now)) {
+        call.reply.integer(i64::from(idle));
     }
 }
 
@@ -99,8 +99,8 @@ pub fn debug_object(call: &mut Call<'_>) {
         "Value at:0x0 refcount:{references} encoding:{} serializedlength:{} lru:{} lru_seconds_idle:{}",
         entry.value().encoding(),
         rdb::dump(entry.value()).len() - DUMP_FRAME_BYTES,
-        entry.access() & 0xFF_FFFF,
-        now.saturating_sub(entry.access()),
+        entry.access(),
+        entry.idle_seconds(now),
     );
     call.reply.simple(&line);
 }

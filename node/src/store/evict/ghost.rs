@@ -5,11 +5,12 @@
 //! One place a hash, two bytes each: the newer of two keys that meet takes the place. So what is remembered grows old by
 //! itself, and a table of as many places as there are keys remembers about as many.
 
+use super::heat::{Heat, USES_BITS};
 use crate::store::HashPosition;
 
-/// Fewest places: every partition has them, however small the cache is.
-const PLACES_BITS_MIN: u32 = 2;
-/// Most: 16 million keys of one partition.
+/// The bits of a place that hold the uses; the others hold the fingerprint.
+const USES: u16 = (1 << USES_BITS) - 1;
+/// Most places: 16 million keys of one partition.
 const PLACES_BITS_MAX: u32 = 24;
 
 /// Fingerprints of evicted keys.
@@ -27,8 +28,8 @@ impl Ghost {
     }
 
     /// Remembers a key, in as many places as there are keys (`len`).
-    pub fn note(&mut self, position: HashPosition, len: usize) {
-        let wanted = len.next_power_of_two().ilog2().clamp(PLACES_BITS_MIN, PLACES_BITS_MAX);
+    pub fn note(&mut self, position: HashPosition, heat: Heat, len: usize) {
+        let wanted = len.next_power_of_two().ilog2().min(PLACES_BITS_MAX);
         if self.prints.is_empty() {
             self.bits = wanted;
             self.prints = vec![0; 1 << wanted];
@@ -36,20 +37,16 @@ impl Ghost {
             self.grow(wanted);
         }
         let (place, print) = self.find(position);
-        self.prints[place] = print;
+        self.prints[place] = print | u16::from(heat.uses());
     }
 
-    /// Whether it was evicted a short while ago; it is forgotten then.
-    pub fn take(&mut self, position: HashPosition) -> bool {
-        if self.prints.is_empty() {
-            return false;
-        }
+    /// What a key that arrives begins with; it is forgotten then.
+    pub fn take(&mut self, position: HashPosition) -> Heat {
         let (place, print) = self.find(position);
-        let is_known = self.prints[place] == print;
-        if is_known {
-            self.prints[place] = 0;
+        match self.prints.get_mut(place) {
+            Some(known) if *known & !USES == print => Heat::returned((std::mem::take(known) & USES) as u8),
+            _ => Heat::default(),
         }
-        is_known
     }
 
     /// The place is taken from top bits, so that what stood in one stands in all of those that come of it.
@@ -62,7 +59,7 @@ impl Ghost {
     fn find(&self, position: HashPosition) -> (usize, u16) {
         // Positions of one partition differ in all their bits; segments are found by the top ones too.
         let mixed = position.table_hash().wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        ((mixed >> (64 - self.bits)) as usize, (mixed as u16).max(1))
+        (mixed.unbounded_shr(u64::BITS - self.bits) as usize, (mixed as u16 & !USES).max(USES + 1))
     }
 }
 
@@ -77,11 +74,9 @@ mod tests {
     #[test]
     fn what_left_a_short_while_ago_is_known_once() {
         let mut ghost = Ghost::default();
-        assert!(!ghost.take(position(1)));
-        ghost.note(position(1), 100);
-        assert!(!ghost.take(position(2)));
-        assert!(ghost.take(position(1)));
-        assert!(!ghost.take(position(1)));
+        assert_eq!(ghost.take(position(1)).uses(), 0);
+        ghost.note(position(1), Heat::returned(1), 100);
+        assert_eq!([2, 1, 1].map(|number| ghost.take(position(number)).uses()), [0, 5, 0]);
     }
 
     #[test]
@@ -95,13 +90,13 @@ mod tests {
                 })
                 .count()
         };
-        (0..1000).for_each(|number| ghost.note(position(number), 1000));
+        (0..1000).for_each(|number| ghost.note(position(number), Heat::default(), 1000));
         let before = known(&ghost, 0..1000);
         assert!(before > 600, "{before} of 1000");
-        ghost.note(position(1000), 4000);
+        ghost.note(position(1000), Heat::default(), 4000);
         assert!(known(&ghost, 0..1000) >= before - 1);
         assert_eq!(ghost.heap_bytes(), 2 * 4096);
-        (1001..40_000).for_each(|number| ghost.note(position(number), 4000));
+        (1001..40_000).for_each(|number| ghost.note(position(number), Heat::default(), 4000));
         assert!(known(&ghost, 0..1000) < 20);
     }
 }

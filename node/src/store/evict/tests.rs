@@ -1,56 +1,78 @@
-//! What the policies let go, and that segments together are like one queue.
+//! What the policies let go, whether the keys share a partition or have one each.
+
+use std::ops::Range;
 
 use rand::SeedableRng;
 
 use super::*;
 use crate::env::random::Random;
-use crate::store::{Garbage, ValueRef};
+use crate::replication::effect::Effects;
+use crate::store::{Garbage, HashPosition, Keyspace, ValueRef};
 
-/// A cache of so many keys, and which of its requests have missed.
+/// Keys that a cache holds.
+const ROOM: usize = 2000;
+
 struct Cache {
-    keyspace: Keyspace,
-    room: usize,
-    policy: Policy,
-    random: Random,
-    effects: Effects,
-    at: HashPosition,
-    queues: Queues,
+    partitions: Vec<Keyspace>,
+    keys: usize,
+    wish: Wish,
+    hand: Hand,
 }
 
 impl Cache {
-    fn new(room: usize, policy: &str) -> Self {
+    fn new(partitions: usize, policy: &str) -> Self {
+        let policy = Policy::named(policy).expect("it makes room");
         Self {
-            keyspace: Keyspace::new(5),
-            room,
-            policy: Policy::named(policy).expect("it makes room"),
-            random: Random::seed_from_u64(1),
-            effects: Effects::new(false),
-            at: HashPosition::START,
-            queues: Queues::default(),
+            partitions: (0..partitions).map(|_| Keyspace::new(5)).collect(),
+            keys: 0,
+            wish: Wish { policy, share: ROUND_SHARE, bytes_max: usize::MAX, now_ms: 0 },
+            hand: Hand::new(Random::seed_from_u64(1)),
         }
     }
 
-    /// Reads a key, or writes it; whether it was there.
-    fn ask(&mut self, number: u64) -> bool {
-        let key = number.to_le_bytes();
-        let place = self.keyspace.place(&key);
-        if self.keyspace.read(place, 0, &mut self.effects).is_some() {
-            return true;
-        }
-        while self.keyspace.len() >= self.room {
-            self.evict();
-        }
-        let place = self.keyspace.place(&key);
-        self.keyspace.put(place, ValueRef::string(b"0123456789"), None, &mut Garbage::default());
-        false
+    /// With all keys in one partition, with some dozen in each, and with hardly one.
+    fn of_each_kind(policy: &str) -> [Self; 3] {
+        [1, 64, 4096].map(|partitions| Self::new(partitions, policy))
     }
 
-    fn evict(&mut self) {
-        let wish = Wish { policy: self.policy, share: 1.0 / 64.0, is_pressing: false };
-        self.effects.clear();
-        let visit =
-            self.keyspace.evict(self.at, &wish, &mut self.queues, &mut self.random, &mut self.effects);
-        self.at = if visit.until == HashPosition::END { HashPosition::START } else { visit.until };
+    fn keyspace(&mut self, key: &[u8]) -> &mut Keyspace {
+        let at = HashPosition::of(1, key).get() as usize % self.partitions.len();
+        &mut self.partitions[at]
+    }
+
+    fn put(&mut self, number: u64, bytes: usize, deadline_ms: Option<u64>) {
+        self.shrink_to(ROOM - 1);
+        let (key, value) = (number.to_le_bytes(), vec![b'v'; bytes]);
+        let keyspace = self.keyspace(&key);
+        let is_new = !keyspace.contains(&key);
+        keyspace.put(keyspace.place(&key), ValueRef::string(&value), deadline_ms, &mut Garbage::default());
+        self.keys += usize::from(is_new);
+    }
+
+    /// Reads keys, and writes those that are missing; how many were there.
+    fn ask(&mut self, numbers: Range<u64>) -> usize {
+        let (mut hits, now_ms) = (0, self.wish.now_ms);
+        for number in numbers {
+            let key = number.to_le_bytes();
+            let keyspace = self.keyspace(&key);
+            match keyspace.read(keyspace.place(&key), now_ms, &mut Effects::new(false)) {
+                Some(_) => hits += 1,
+                None => self.put(number, 10, None),
+            }
+        }
+        hits
+    }
+
+    fn held(&mut self, numbers: impl Iterator<Item = u64>) -> usize {
+        numbers.map(u64::to_le_bytes).filter(|key| self.keyspace(key).contains(key)).count()
+    }
+
+    fn shrink_to(&mut self, keys: usize) {
+        let mut effects = Effects::new(false);
+        while self.keys > keys {
+            let at = self.hand.partition(self.partitions.len());
+            self.keys -= self.hand.visit(&mut self.partitions[at], &self.wish, &mut effects).evicted;
+        }
     }
 }
 
@@ -66,143 +88,111 @@ fn names_of_policies() {
 }
 
 #[test]
-fn segments_that_have_one_queue_each_are_asked_for_it_in_the_end() {
-    for main in [100, 500, 900, 1000, 1500, 9000] {
-        let mut queues = Queues::default();
-        let found = (0..200).any(|_| {
-            let (first, second) = (queues.choose(0, main), queues.choose(100, 100));
-            first == Queue::Main || second == Queue::Small
-        });
-        assert!(found, "{main}");
-    }
-}
-
-#[test]
 fn a_loop_larger_than_the_cache_leaves_something_in_it() {
-    let mut cache = Cache::new(3000, "allkeys-lru");
-    let mut hits = 0;
-    for round in 0..20 {
-        for number in 0..4000 {
-            hits += usize::from(cache.ask(number) && round >= 10);
-        }
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        let hits: Vec<usize> = (0..20).map(|_| cache.ask(0..2700)).collect();
+        // Least recently used first would score nothing.
+        assert!(hits[10..].iter().sum::<usize>() > 8000, "{hits:?}");
+        cache.partitions.iter().for_each(Keyspace::check);
     }
-    // Least recently used first would score nothing.
-    assert!(hits > 4000, "{hits} of 40000");
-    cache.keyspace.check();
 }
 
 #[test]
 fn what_is_wanted_often_survives_a_scan() {
-    let mut cache = Cache::new(2000, "allkeys-lru");
-    for round in 0..30 {
-        (0..1000).for_each(|number| _ = cache.ask(number));
-        (0..200).for_each(|number| _ = cache.ask(1_000_000 + round * 200 + number));
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        for round in 10..40 {
+            cache.ask(0..1000);
+            cache.ask(round * 200..round * 200 + 200);
+        }
+        cache.ask(100_000..120_000);
+        assert_eq!(cache.held(0..1000), 1000);
     }
-    (0..20_000).for_each(|number| _ = cache.ask(2_000_000 + number));
-    let kept = (0..1000).filter(|&number| cache.ask(number)).count();
-    assert!(kept > 900, "{kept} of 1000 are left");
+}
+
+#[test]
+fn a_key_that_was_hammered_once_outlasts_unused_ones_but_not_for_ever() {
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        (0..100).for_each(|_| _ = cache.ask(0..1000));
+        cache.ask(1000..10_000);
+        let kept = cache.held(0..1000);
+        assert!(kept > 980, "{kept} of 1000");
+        cache.ask(10_000..100_000);
+        assert_eq!(cache.held(0..1000), 0);
+    }
 }
 
 #[test]
 fn a_hot_set_that_moves_is_followed() {
-    let mut cache = Cache::new(2000, "allkeys-lru");
-    for hot in 0..3_u64 {
-        for request in 0..20_000_u64 {
-            cache.ask(hot * 1_000_000 + request * 7919 % 1500);
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        for from in [0, 100_000, 200_000] {
+            let hits: Vec<usize> = (10..30)
+                .map(|round| {
+                    cache.ask(from + round * 200..from + round * 200 + 200);
+                    cache.ask(from..from + 1500)
+                })
+                .collect();
+            assert!(hits[3] > 750 && hits[6] > 1400, "{hits:?}");
         }
-        let hits = (0..1500).filter(|number| cache.ask(hot * 1_000_000 + number)).count();
-        assert!(hits > 1400, "{hits} of 1500");
     }
 }
 
 #[test]
-fn what_came_once_leaves_before_what_was_asked_for_again_and_is_known_when_it_comes_back() {
-    let mut cache = Cache::new(1000, "allkeys-lru");
-    (0..1000).for_each(|number| _ = cache.ask(number));
-    (0..3).for_each(|_| (0..500).for_each(|number| _ = cache.ask(number)));
-    (1000..1400).for_each(|number| _ = cache.ask(number));
-    let left = (0..500).filter(|number: &u64| cache.keyspace.contains(&number.to_le_bytes())).count();
-    assert_eq!(left, 500);
-    let gone: Vec<u64> =
-        (500..1000).filter(|number: &u64| !cache.keyspace.contains(&number.to_le_bytes())).collect();
-    assert!(gone.len() > 300);
-    let back = gone.iter().rev().take(20).filter(|&&number| {
-        cache.ask(number);
-        cache.keyspace.peek(&number.to_le_bytes(), 0).is_some_and(|entry| entry.is_main())
-    });
-    assert!(back.count() > 10);
+fn of_keys_that_were_never_used_the_oldest_go() {
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        cache.ask(0..10_000);
+        assert_eq!([0..7500, 8500..10_000].map(|numbers| cache.held(numbers)), [0, 1500]);
+    }
+}
+
+#[test]
+fn before_the_hand_knows_anything_those_go_that_were_idle_longest() {
+    let mut cache = Cache::new(1, "allkeys-lru");
+    for (now_ms, numbers) in [(0, 0..400), (1000, 0..400), (60_000, 0..200)] {
+        cache.wish.now_ms = now_ms;
+        cache.ask(numbers);
+    }
+    cache.shrink_to(250);
+    assert_eq!(cache.held(0..200), 200);
+}
+
+#[test]
+fn large_keys_go_sooner_unless_they_are_used_or_written_anew() {
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        cache.put(0, 100_000, None);
+        for number in 2..10_000 {
+            cache.put(number, if number % 10 == 0 { 2000 } else { 10 }, None);
+            assert_eq!((cache.ask(0..1), cache.held(1..2)), (1, usize::from(number > 2)));
+            cache.put(1, number as usize % 600, None);
+        }
+        let [large, small] = [8500, 8501].map(|from| cache.held((from..9000).step_by(10)));
+        assert!(large < 5 && small == 50, "{large} and {small} of 50");
+    }
 }
 
 #[test]
 fn only_keys_with_a_deadline_go_where_that_is_the_policy_and_the_soonest_first() {
     for name in ["volatile-lru", "volatile-random", "volatile-ttl"] {
-        let (mut keyspace, mut garbage) = (Keyspace::new(5), Garbage::default());
-        for number in 0..400_u64 {
-            let key = number.to_le_bytes();
-            let deadline_ms = (number % 4 == 0).then_some(10_000 + number);
-            keyspace.put(keyspace.place(&key), ValueRef::string(b"x"), deadline_ms, &mut garbage);
+        for mut cache in Cache::of_each_kind(name) {
+            (0..1600).rev().for_each(|number| cache.put(number, 1, (number < 800).then_some(1000 * number)));
+            cache.shrink_to(1200);
+            if name == "volatile-ttl" {
+                let [soon, late] = [0..300, 500..800].map(|numbers| cache.held(numbers));
+                assert!(soon == 0 && late > 295, "{soon} and {late} of 300");
+            }
+            cache.shrink_to(800);
+            assert_eq!(cache.held(800..1600), 800, "{name}");
         }
-        let policy = Policy::named(name).expect("it makes room");
-        let mut effects = Effects::new(true);
-        let visit = keyspace.evict(
-            HashPosition::START,
-            &Wish { policy, share: 0.5, is_pressing: false },
-            &mut Queues::default(),
-            &mut Random::seed_from_u64(2),
-            &mut effects,
-        );
-        assert_eq!((visit.evicted, effects.count(), keyspace.len()), (50, 50, 350), "{name}");
-        assert!(
-            (0..400_u64)
-                .filter(|number| number % 4 > 0)
-                .all(|number| keyspace.contains(&number.to_le_bytes()))
-        );
-        if name == "volatile-ttl" {
-            let is_there = |number: u64| keyspace.contains(&(number * 4).to_le_bytes());
-            assert!((0..50).all(|number| !is_there(number)) && (50..100).all(is_there));
-        }
-        keyspace.check();
     }
 }
 
 #[test]
-fn where_much_is_needed_keys_of_either_queue_go_and_none_is_overlooked() {
-    let mut cache = Cache::new(60, "allkeys-lru");
-    let long = [b'x'; 2000];
-    for number in 0..60_u64 {
-        let key = number.to_le_bytes();
-        cache.keyspace.put(
-            cache.keyspace.place(&key),
-            ValueRef::string(&long),
-            None,
-            &mut Garbage::default(),
-        );
+fn where_all_is_wanted_used_keys_go_too_but_no_more_bytes_than_were_asked_for() {
+    let mut cache = Cache::new(1, "allkeys-lru");
+    (0..60).for_each(|number| cache.put(number, 2000, None));
+    assert_eq!(cache.ask(0..60), 60);
+    for (bytes_max, left) in [(5000, 57), (usize::MAX, 0)] {
+        cache.wish = Wish { share: 1.0, bytes_max, ..cache.wish };
+        cache.shrink_to(cache.keys - 1);
+        assert_eq!(cache.keys, left);
     }
-    // Whoever was read comes to the main queue.
-    for _ in 0..3 {
-        (0..60).for_each(|number| assert!(cache.ask(number)));
-        let wish = Wish { policy: cache.policy, share: 1.0 / 8.0, is_pressing: true };
-        cache.effects.clear();
-        let visit = cache.keyspace.evict(
-            HashPosition::START,
-            &wish,
-            &mut cache.queues,
-            &mut cache.random,
-            &mut cache.effects,
-        );
-        assert!(visit.bytes > 60 * 2000 && visit.evicted == 0, "{visit:?}");
-    }
-    let wish = Wish { policy: cache.policy, share: 1.0, is_pressing: true };
-    for _ in 0..20 {
-        cache.effects.clear();
-        cache.keyspace.evict(
-            HashPosition::START,
-            &wish,
-            &mut cache.queues,
-            &mut cache.random,
-            &mut cache.effects,
-        );
-    }
-    assert_eq!(cache.keyspace.len(), 0);
-    cache.keyspace.check();
 }

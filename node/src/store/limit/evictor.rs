@@ -8,25 +8,20 @@ use korum_protocol::map::PartitionId;
 
 use crate::admin::stats::Counter;
 use crate::dispatch::{publish, track};
-use crate::env::random::{Random, random};
+use crate::env::random::random;
 use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::replication::primary::Admission;
-use crate::store::evict::{Policy, Queues, Visit, Wish};
+use crate::store::evict::{Hand, Policy, ROUND_SHARE, Visit, Wish};
 use crate::store::partition::{Partition, Role};
-use crate::store::position::HashPosition;
 
-/// Keys that go from a segment at once: this share of them at least.
-const SHARE_MIN: f64 = 1.0 / 32.0;
-/// By this factor more is taken than is wanted, if a round finds as much as the last: keys that were used stay.
+/// By this factor more is taken than is wanted, if a round finds as much as the last: keys differ in size.
 const SPARE: f64 = 1.5;
-/// Visits of segments at once, some hundred microseconds.
-const VISITS: usize = 24;
-/// So many keys that go take as long as a visit.
-const KEYS_PER_VISIT: usize = 8;
-/// Partitions that are looked at for these visits.
-const LOCKS: usize = 2048;
+/// Looks at a key or a partition in one step, some hundred microseconds.
+const LOOKS: usize = 8192;
+/// A key that goes takes as long as so many looks.
+const LOOKS_PER_EVICTION: usize = 16;
 /// So often a lock is tried. Whoever has it for longer than that runs a slow command.
 const TRIES: usize = 100;
 /// So much of what has gone beyond need counts for later, bytes: by then the room of a larger value is taken again.
@@ -36,11 +31,8 @@ const CREDIT_MAX: u64 = 2 << 20;
 pub(super) struct Evictor {
     /// Only what this other node has a copy of goes.
     copied_by: Option<NodeId>,
-    random: Random,
     effects: Effects,
-    partition: usize,
-    at: HashPosition,
-    queues: Queues,
+    hand: Hand,
     rounds: Option<Rounds>,
     /// What has gone beyond what was due, bytes: keys go as a whole.
     credit: u64,
@@ -71,8 +63,8 @@ struct Rounds {
     /// A partition could not be seen in this one.
     is_blind: bool,
     outlook: Option<Outlook>,
-    /// The last one has freed less than was wanted.
-    is_scarce: bool,
+    /// So many in a row have freed less than was still wanted: each doubles the share that goes.
+    scarce: u8,
 }
 
 impl Rounds {
@@ -84,7 +76,7 @@ impl Rounds {
             self.ended += 1;
             self.outlook =
                 Some(Outlook { may_go: self.may_go, is_whole: !self.is_blind, rounds: self.ended });
-            self.is_scarce = self.freed < wanted;
+            self.scarce = if self.freed < wanted { self.scarce.saturating_add(1) } else { 0 };
             // This end is the next one's beginning.
             self.passed = 1;
         }
@@ -97,16 +89,7 @@ impl Rounds {
 impl Evictor {
     /// Of what this node is primary of; of that only what `copied_by` has a copy of, if it is given.
     pub(super) fn new(copied_by: Option<NodeId>) -> Self {
-        Self {
-            copied_by,
-            random: random(),
-            effects: Effects::new(true),
-            partition: 0,
-            at: HashPosition::START,
-            queues: Queues::default(),
-            rounds: None,
-            credit: 0,
-        }
+        Self { copied_by, effects: Effects::new(true), hand: Hand::new(random()), rounds: None, credit: 0 }
     }
 
     /// Room is wanted from now on, more than a step or two will make: what a whole round finds is noted.
@@ -141,34 +124,35 @@ impl Evictor {
             .map_or(u64::MAX, |outlook| outlook.may_go)
             .min(node.store().counted_bytes())
             .max(1);
-        let share = (SPARE * excess as f64 / may_go as f64).clamp(SHARE_MIN, 1.0);
-        let is_pressing = self.rounds.as_ref().is_some_and(|rounds| rounds.is_scarce);
-        let wish = Wish { policy, share, is_pressing };
-        let (mut freed, mut visits) = (0, 0);
-        for _ in 0..LOCKS {
-            if freed >= excess || visits >= VISITS {
-                break;
-            }
-            let (visit, bytes) = self.visit(node, &wish);
+        let urgency = f64::from(self.rounds.as_ref().map_or(0, |rounds| rounds.scarce)).exp2();
+        let wish = Wish {
+            policy,
+            share: ((SPARE * excess as f64 / may_go as f64).max(ROUND_SHARE) * urgency).min(1.0),
+            bytes_max: excess.max(CREDIT_MAX) as usize,
+            now_ms: node.clock().wall_ms(),
+        };
+        let (mut freed, mut looks) = (0, 0);
+        while freed < excess && looks < LOOKS {
+            let (visit, bytes) = self.visit(node, &wish).unwrap_or_else(|| {
+                self.hand.leave();
+                (Visit::default(), 0)
+            });
             freed += bytes;
-            visits += usize::from(visit.keys > 0) + visit.evicted / KEYS_PER_VISIT;
-            let is_end = visit.until == HashPosition::END;
+            looks += 1 + visit.keys + visit.evicted * LOOKS_PER_EVICTION;
             if let Some(rounds) = &mut self.rounds {
                 rounds.may_go += (visit.bytes as u64).saturating_sub(bytes);
                 rounds.freed += bytes;
-                if is_end {
+                if self.hand.is_at_start() {
                     rounds.pass(node.store().len(), excess);
                 }
             }
-            self.at = if is_end { HashPosition::START } else { visit.until };
-            self.partition = (self.partition + usize::from(is_end)) % node.store().len();
         }
         freed
     }
 
-    /// Makes room in the segment whose turn it is; also the bytes that are free now.
-    fn visit(&mut self, node: &Node, wish: &Wish) -> (Visit, u64) {
-        let id = self.partition as PartitionId;
+    /// Makes room in the segment whose turn it is; also the bytes that are free now. `None`: its partition is left out.
+    fn visit(&mut self, node: &Node, wish: &Wish) -> Option<(Visit, u64)> {
+        let id = self.hand.partition(node.store().len()) as PartitionId;
         let tried = (0..TRIES).find_map(|_| {
             std::hint::spin_loop();
             node.store().try_lock(id)
@@ -176,26 +160,29 @@ impl Evictor {
         // What a slow command holds has its turn another time.
         let Some(mut guard) = tried else {
             self.note_blind();
-            return (Visit::NOTHING, 0);
+            return None;
         };
         let partition = &mut *guard;
         let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
-            return (Visit::NOTHING, 0);
+            return None;
         };
         let is_copied = |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && !copy.is_unsent());
         if !self.copied_by.is_none_or(is_copied) || keyspace.is_empty() {
-            return (Visit::NOTHING, 0);
+            return None;
         }
         if !node.is_leased() || primary.admits(true) != Admission::Ready {
             self.note_blind();
-            return (Visit::NOTHING, 0);
+            return None;
         }
         let effects = &mut self.effects;
         effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
         effects.notices.want(node.live.notify_classes());
         let before = keyspace.memory_bytes();
-        let visit = keyspace.evict(self.at, wish, &mut self.queues, &mut self.random, effects);
+        let visit = self.hand.visit(keyspace, wish, effects);
         let freed = before.saturating_sub(keyspace.memory_bytes());
+        if visit.evicted == 0 {
+            return Some((visit, freed as u64));
+        }
         if effects.count() > 0 {
             primary.replicate(id, history, keyspace, effects);
         }
@@ -204,7 +191,7 @@ impl Evictor {
         drop(guard);
         node.discard(effects.take_garbage());
         node.stats.of(worker_number()).add(Counter::Evicted, visit.evicted as u64);
-        (visit, freed as u64)
+        Some((visit, freed as u64))
     }
 
     fn note_blind(&mut self) {

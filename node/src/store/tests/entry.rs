@@ -93,7 +93,7 @@ proptest! {
             prop_assert_eq!(entry.key(), &key[..]);
             prop_assert_eq!(entry.value(), value.as_ref());
             prop_assert_eq!(entry.deadline_ms(), deadline);
-            prop_assert_eq!(entry.access(), access);
+            prop_assert_eq!(entry.access(), access & 0xFF_FFFF);
             prop_assert_eq!(&entry.to_value(), &value);
         }
         let bucket = segment.find(hash, &key).expect("it stays");

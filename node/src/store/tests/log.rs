@@ -9,8 +9,8 @@ use super::{Content, SEED, content, key, put};
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
 use crate::store::database::stored;
-use crate::store::evict::{Policy, Queues, Wish};
-use crate::store::{Change, Collection, Garbage, HashChange, HashPosition, Keyspace, Value, ValueRef};
+use crate::store::evict::{Hand, Policy, Wish};
+use crate::store::{Change, Collection, Garbage, HashChange, Keyspace, Value, ValueRef};
 
 /// What may happen; numbers name keys, and lengths are those of values.
 #[derive(Clone, Debug)]
@@ -121,23 +121,20 @@ proptest! {
                     keyspace.remove(keyspace.place(&name(number)), garbage);
                     model.remove(&name(number));
                 }),
-                Step::Evict(position, policy, share) => {
+                Step::Evict(seed, policy, share) => {
                     let policy = Policy::named(policy).expect("it makes room");
                     let mut effects = Effects::new(true);
-                    let visit = keyspace.evict(
-                        HashPosition::new(position >> 16),
-                        &Wish { policy, share, is_pressing: position % 3 == 0 },
-                        &mut Queues::default(),
-                        &mut Random::seed_from_u64(position),
-                        &mut effects,
-                    );
+                    let wish = Wish { policy, share, bytes_max: usize::MAX, now_ms };
+                    let mut hand = Hand::new(Random::seed_from_u64(seed));
+                    let visits = (0..=seed % 4).map(|_| hand.visit(&mut keyspace, &wish, &mut effects).evicted);
+                    let evicted: usize = visits.sum();
                     let before = model.len();
                     model.retain(|name, entry| {
                         let is_there = keyspace.contains(name);
                         assert!(is_there || !policy.is_volatile || entry.1.is_some());
                         is_there
                     });
-                    prop_assert_eq!((before - model.len(), effects.count()), (visit.evicted, visit.evicted));
+                    prop_assert_eq!((before - model.len(), effects.count()), (evicted, evicted));
                 }
                 Step::Sweep(later) => {
                     now_ms += later;

@@ -1,0 +1,204 @@
+//! Goes round through all segments, and takes the coldest keys out.
+//!
+//! For: whose turn it is, and one visit of a segment.
+//! Not here: locks, roles and how much has to go (`limit::evictor`).
+
+use rand::RngExt;
+use smallvec::SmallVec;
+
+use super::threshold::Threshold;
+use super::{Order, Policy};
+use crate::env::random::Random;
+use crate::replication::effect::Effects;
+use crate::store::keyspace::{Keyspace, seconds};
+use crate::store::notice::Classes;
+use crate::store::position::HashPosition;
+use crate::store::segment::Segment;
+
+/// The share of all keys that goes in a round, unless more is wanted. A smaller one tells ages more finely, and more
+/// keys are looked at for each that goes.
+pub const ROUND_SHARE: f64 = 1.0 / 16.0;
+/// A segment loses so many times its share at most, and so many keys more: the threshold lags when all keys age alike.
+const OVER_SHARE: f64 = 2.0;
+/// So many times sooner or later at most a key goes for being larger or smaller than usual.
+const SIZE_WEIGHT_MAX: f32 = 4.0;
+/// The usual size is the mean of about so many keys.
+const SIZE_SAMPLES: f32 = 4096.0;
+
+/// What visits are to do.
+#[derive(Clone, Copy, Debug)]
+pub struct Wish {
+    /// How.
+    pub policy: Policy,
+    /// Which share of all keys is to go in a round, up to 1.
+    pub share: f64,
+    /// A visit ends when so much has gone, bytes.
+    pub bytes_max: usize,
+    /// Unix ms.
+    pub now_ms: u64,
+}
+
+/// What one visit of a segment has done.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Visit {
+    /// Keys that were looked at.
+    pub keys: usize,
+    /// Keys that went.
+    pub evicted: usize,
+    /// What the keys took that may go, bytes.
+    pub bytes: usize,
+}
+
+/// A key that may go.
+struct Candidate {
+    coldness: f32,
+    idle_seconds: u32,
+    offset: usize,
+}
+
+/// Where evicting goes on, and what it has seen.
+pub struct Hand {
+    partition: usize,
+    at: HashPosition,
+    round: usize,
+    /// By which the threshold was found.
+    policy: Option<Policy>,
+    threshold: Threshold,
+    /// Of keys that were seen lately; older ones count less.
+    keys: f32,
+    bytes: f32,
+    /// The part of a key that should have gone from earlier segments.
+    owed: f64,
+    /// Of the segment that is visited.
+    candidates: Vec<Candidate>,
+    random: Random,
+}
+
+impl Hand {
+    /// At the first partition.
+    #[must_use]
+    pub fn new(random: Random) -> Self {
+        Self {
+            partition: 0,
+            at: HashPosition::START,
+            round: 0,
+            policy: None,
+            threshold: Threshold::default(),
+            keys: 0.0,
+            bytes: 0.0,
+            owed: 0.0,
+            candidates: Vec::new(),
+            random,
+        }
+    }
+
+    /// Whose turn it is, of so many partitions: behind the last one a new round begins.
+    pub fn partition(&mut self, partitions: usize) -> usize {
+        if self.partition >= partitions {
+            (self.partition, self.round) = (0, self.round + 1);
+            self.threshold.fade();
+        }
+        self.partition
+    }
+
+    /// Is all of that partition still to come?
+    #[must_use]
+    pub fn is_at_start(&self) -> bool {
+        self.at == HashPosition::START
+    }
+
+    /// Goes on to the next partition.
+    pub fn leave(&mut self) {
+        (self.partition, self.at) = (self.partition + 1, HashPosition::START);
+    }
+
+    /// Makes room in the next segment of the partition whose turn it is, records it, and goes on. On primaries only.
+    pub fn visit(&mut self, keyspace: &mut Keyspace, wish: &Wish, effects: &mut Effects) -> Visit {
+        let until = keyspace.table.segment(self.at).map_or(HashPosition::END, |(range, _)| range.until);
+        let mut visit = Visit::default();
+        if let Some(segment) = keyspace.table.segment_mut(self.at) {
+            visit = Visit { keys: segment.len(), bytes: self.judge(segment, wish), evicted: 0 };
+            self.choose(wish.share);
+            let mut bytes = 0;
+            let chosen = self.candidates.iter().map(|candidate| segment.at(candidate.offset));
+            let victims: Vec<_> = chosen
+                .take_while(|entry| {
+                    let is_needed = bytes < wish.bytes_max;
+                    bytes += entry.heap_bytes();
+                    is_needed
+                })
+                .map(|entry| (SmallVec::<[u8; 32]>::from_slice(entry.key()), entry.heat()))
+                .collect();
+            for (key, heat) in &victims {
+                let place = keyspace.place(key);
+                keyspace.remove(place, effects.garbage_mut());
+                effects.notices.add(Classes::EVICTED, "evicted", key);
+                effects.delete(place);
+                if wish.policy.order == Order::Use {
+                    keyspace.ghost.note(place.position, *heat, keyspace.table.len());
+                }
+            }
+            visit.evicted = victims.len();
+            keyspace.table.compact(self.at);
+        }
+        self.at = until;
+        if until == HashPosition::END {
+            self.leave();
+        }
+        visit
+    }
+
+    /// Ages all keys of a segment; those that may go become the candidates. Returns their bytes.
+    fn judge(&mut self, segment: &mut Segment, wish: &Wish) -> usize {
+        if self.policy.replace(wish.policy) != Some(wish.policy) {
+            self.threshold = Threshold::default();
+        }
+        // High ages take their steps in different rounds in different partitions.
+        let turn = self.round + self.partition;
+        let per_byte = (self.keys + 1.0) / (self.bytes + 1.0);
+        let (now, mut bytes) = (seconds(wish.now_ms), 0);
+        self.candidates.clear();
+        segment.pass(|offset, entry| {
+            let heat = entry.heat().passed(entry.was_used(), turn);
+            if wish.policy.lets_go(entry) {
+                let size = entry.heap_bytes();
+                let weight_max = if heat.is_fresh() { 1.0 } else { SIZE_WEIGHT_MAX };
+                let coldness = match wish.policy.order {
+                    Order::Use => {
+                        heat.coldness() * (size as f32 * per_byte).clamp(1.0 / SIZE_WEIGHT_MAX, weight_max)
+                    }
+                    Order::Chance => self.random.random(),
+                    Order::Deadline => {
+                        let left_ms = entry.deadline_ms().unwrap_or(u64::MAX).saturating_sub(wish.now_ms);
+                        1.0 / (1.0 + left_ms as f32)
+                    }
+                };
+                self.threshold.note(coldness);
+                self.candidates.push(Candidate { coldness, idle_seconds: entry.idle_seconds(now), offset });
+                bytes += size;
+            }
+            heat
+        });
+        let kept = (SIZE_SAMPLES / self.keys).min(1.0);
+        self.keys = self.keys * kept + self.candidates.len() as f32;
+        self.bytes = self.bytes * kept + bytes as f32;
+        bytes
+    }
+
+    /// Keeps the candidates that are to go, the coldest first.
+    fn choose(&mut self, share: f64) {
+        self.threshold.aim(share);
+        let (most, mut beyond) = (OVER_SHARE * (share * self.candidates.len() as f64 + 1.0), 0.0);
+        self.candidates.retain(|candidate| {
+            let part = self.threshold.part_beyond(candidate.coldness);
+            beyond += part;
+            part > 0.0
+        });
+        self.candidates.sort_by(|one, other| {
+            other.coldness.total_cmp(&one.coldness).then(other.idle_seconds.cmp(&one.idle_seconds))
+        });
+        let due = self.owed + most.min(beyond);
+        self.candidates.truncate(due as usize);
+        self.owed = due.fract();
+    }
+}

@@ -1,0 +1,105 @@
+//! How often and how long ago a key was used, in one byte.
+//!
+//! For: what the hand keeps in each entry. Time is counted in its rounds, so it means the same at any pace and size.
+//! Not here: what is cold enough to go (`threshold`).
+//!
+//! ```text
+//! uses 3 | step of its age 5
+//! ```
+
+/// Bits of the number of uses.
+pub(super) const USES_BITS: u32 = 3;
+const USES_MAX: u8 = (1 << USES_BITS) - 1;
+const STEP_BITS: u32 = u8::BITS - USES_BITS;
+/// How often the hand has come by since the last use, for each step. Distances are powers of two.
+const AGES: [u16; 1 << STEP_BITS] = [
+    0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 18, 20, 24, 28, 32, 40, 48, 64, 80, 96, 128,
+    192, 256, 512, 1024,
+];
+/// Each use lets a key stay for so many more lifetimes of one that was never used.
+const LIVES_PER_USE: f32 = 3.0;
+/// From this age on a key that was never used cools ever faster: so a scan pushes out itself.
+const TRIAL_ROUNDS: f32 = 3.0;
+
+/// What is known of the uses of a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(in crate::store) struct Heat(pub u8);
+
+impl Heat {
+    fn new(uses: u8, step: usize) -> Self {
+        Self(uses.min(USES_MAX) << STEP_BITS | step as u8)
+    }
+
+    /// Of a key that is wanted again after it was evicted with so many uses: that counts as two more.
+    ///
+    /// One that comes too late again and again begins anew. Else all keys of a loop that is larger than the cache would
+    /// end up alike, and each would go just before it is wanted.
+    pub(super) fn returned(uses: u8) -> Self {
+        Self::new((uses + 2) % (USES_MAX + 1), 0)
+    }
+
+    /// Rounds in which it was used, up to seven: a burst counts once.
+    pub fn uses(self) -> u8 {
+        self.0 >> STEP_BITS
+    }
+
+    fn step(self) -> usize {
+        usize::from(self.0) % AGES.len()
+    }
+
+    /// Was it written or used in the round that has just ended?
+    pub(super) fn is_fresh(self) -> bool {
+        self.step() <= 1
+    }
+
+    /// When the hand has come by once more. `turn` rises by one each time, from any number.
+    #[inline]
+    pub(super) fn passed(self, was_used: bool, turn: usize) -> Self {
+        let step = self.step();
+        if was_used {
+            // Who returns has had its use of this round.
+            return Self::new(if step == 0 { self.uses().max(1) } else { self.uses() + 1 }, 1);
+        }
+        let is_due = AGES.get(step + 1).is_some_and(|next| turn & usize::from(next - AGES[step] - 1) == 0);
+        Self(self.0 + u8::from(is_due))
+    }
+
+    /// Its age over what its uses have earned: the higher, the sooner it goes. Of a key that the hand has passed.
+    #[inline]
+    pub(super) fn coldness(self) -> f32 {
+        // The last use was somewhere in its round.
+        let age = f32::from(AGES[self.step()]) - 0.5;
+        match self.uses() {
+            0 => age * (age / TRIAL_ROUNDS).max(1.0),
+            uses => age / (1.0 + LIVES_PER_USE * f32::from(uses)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_age_is_about_the_rounds_that_have_passed_and_uses_stay() {
+        for first in 0..300 {
+            let mut heat = Heat::returned(2);
+            for rounds in 1..=1000 {
+                heat = heat.passed(false, first + rounds);
+                let age = usize::from(AGES[heat.step()]);
+                assert!(rounds / 2 <= age && age <= 8 * rounds, "{age} after {rounds}");
+                assert!(rounds > 16 || age == rounds);
+                assert_eq!(heat.uses(), 4);
+            }
+        }
+    }
+
+    #[test]
+    fn a_use_warms_and_a_round_without_one_does_not() {
+        for heat in (0..=u8::MAX).map(Heat).filter(|heat| heat.step() > 0) {
+            let [used, unused] = [true, false].map(|was_used| heat.passed(was_used, 0));
+            assert!(used.coldness() <= heat.coldness() && heat.coldness() <= unused.coldness());
+            assert_eq!(used.uses(), USES_MAX.min(heat.uses() + 1));
+        }
+    }
+}
