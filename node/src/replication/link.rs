@@ -2,7 +2,7 @@
 //!
 //! For: appending messages under a partition's lock, in that order onto the wire, and waiting for
 //! acknowledgements by position.
-//! Not here: sockets (`session`), what a message says (`message`).
+//! Not here: frames (`outbox`), sockets (`session`), what a message says (`message`).
 //!
 //! A link has two lanes, each an ordered stream with positions of its own: position `n` is the `n`-th message of
 //! its lane, and one number acknowledges everything before it in that lane, whatever the partition. Large messages, and
@@ -11,18 +11,17 @@
 //! partition: while the last message of a partition in the large lane is not acknowledged, its next ones follow it
 //! there; and nothing of the large lane begins before the small messages that were appended earlier are taken.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use korum_protocol::id::{Incarnation, NodeId};
-use korum_protocol::map::PartitionId;
 use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
 use tokio::sync::{Notify, oneshot};
 
-use super::credit::Credit;
 use super::message::{Acknowledged, Message};
+use super::outbox::{Outbox, written};
 use super::stopwatch::Stopwatch;
 
 /// Pending bytes at which a lane takes no more writes until the peer reads, bytes: several round
@@ -32,11 +31,6 @@ pub const OUTBOX_BYTES_MAX: usize = 32 << 20;
 /// Pending bytes at which copies that nobody waits for are sent no more writes. Above what the others fill a lane to, or no
 /// copy could be made while they do.
 const OVERFLOW_BYTES: usize = OUTBOX_BYTES_MAX * 3 / 2;
-/// Bytes of messages after which a new frame begins, bytes: a frame is acknowledged as a whole, so small
-/// beside what an answer can wait for.
-const FRAME_BYTES: usize = 1 << 20;
-/// The same, for small messages of the large lane.
-const SHARED_FRAME_BYTES: usize = 16 << 10;
 /// Room that is kept from one frame to the next, bytes: some hundred short writes.
 const SPARE_BYTES_MAX: usize = 64 << 10;
 /// A message of so many bytes goes to the large lane, bytes: such a one is cut.
@@ -106,37 +100,6 @@ pub struct Link {
     questions: AtomicU64,
 }
 
-#[derive(Default)]
-struct Outbox {
-    /// What becomes one frame each, with the position of its last message.
-    small: VecDeque<(u64, Rope)>,
-    /// Room for the next one.
-    spare: Rope,
-    small_bytes: usize,
-    small_last: u64,
-    large: VecDeque<LargeFrame>,
-    large_bytes: usize,
-    large_last: u64,
-    /// Partitions whose last message went to the large lane, with its position there.
-    in_large: HashMap<PartitionId, u64>,
-    credit: Credit,
-}
-
-/// A frame of the large lane.
-struct LargeFrame {
-    /// The position of its last message.
-    last: u64,
-    /// The position in the small lane that must be taken before.
-    after: u64,
-    messages: Rope,
-}
-
-fn written(message: &Message<&Rope>) -> Rope {
-    let mut written = Rope::new();
-    message.encode(&mut written);
-    written
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -191,10 +154,10 @@ impl Link {
         let frame = is_large.then(|| written(message));
         let mut outbox = lock(&self.outbox);
         // The writer does not rest while a small frame waits, and was told of that one.
-        let is_told = !outbox.small.is_empty();
+        let is_told = outbox.bytes(Lane::Small) > 0;
         let place = match frame {
             Some(frame) => outbox.append_frame(message.partition, frame, self.is_broken()),
-            None if self.follows_large(&mut outbox, message.partition) => {
+            None if outbox.follows_large(message.partition, self.acknowledged().large) => {
                 outbox.append_large(message, self.is_broken())
             }
             None => outbox.append_small(message, self.is_broken()),
@@ -210,25 +173,9 @@ impl Link {
         place
     }
 
-    /// Is a message of this partition under way in the large lane?
-    fn follows_large(&self, outbox: &mut Outbox, partition: PartitionId) -> bool {
-        if outbox.in_large.is_empty() {
-            return false;
-        }
-        let acknowledged = self.large.acknowledged.load(Ordering::Acquire);
-        if outbox.large_last <= acknowledged {
-            outbox.in_large.clear();
-        }
-        let is_under_way = outbox.in_large.get(&partition).is_some_and(|&last| last > acknowledged);
-        if !is_under_way {
-            outbox.in_large.remove(&partition);
-        }
-        is_under_way
-    }
-
     fn note_pending(&self, outbox: &Outbox) {
-        self.small.pending.store(outbox.small_bytes as u64, Ordering::Relaxed);
-        self.large.pending.store(outbox.large_bytes as u64, Ordering::Relaxed);
+        self.small.pending.store(outbox.bytes(Lane::Small) as u64, Ordering::Relaxed);
+        self.large.pending.store(outbox.bytes(Lane::Large) as u64, Ordering::Relaxed);
     }
 
     /// Waits until something was appended since [`Self::try_take`] last found nothing. One task only takes.
@@ -239,8 +186,7 @@ impl Link {
     /// Takes the next small frame's messages: the position of the last one, and their bytes.
     pub fn try_take(&self) -> Option<(u64, Rope)> {
         let mut outbox = lock(&self.outbox);
-        let (last, frame) = outbox.small.pop_front()?;
-        outbox.small_bytes -= frame.len();
+        let (last, frame) = outbox.take_small()?;
         self.note_pending(&outbox);
         self.small.taken.store(last, Ordering::Release);
         Some((last, frame))
@@ -250,22 +196,17 @@ impl Link {
     pub fn give_back(&self, mut frame: Rope) {
         if frame.capacity() <= SPARE_BYTES_MAX {
             frame.clear();
-            lock(&self.outbox).spare = frame;
+            lock(&self.outbox).give_back(frame);
         }
     }
 
     /// As [`Self::try_take`], from the large lane: nothing before what it must not overtake was taken.
     pub fn try_take_large(&self) -> Option<(u64, Rope)> {
         let mut outbox = lock(&self.outbox);
-        let taken = self.small.taken.load(Ordering::Acquire);
-        if outbox.large.front()?.after > taken {
-            return None;
-        }
-        let frame = outbox.large.pop_front()?;
-        outbox.large_bytes -= frame.messages.len();
+        let (last, frame) = outbox.take_large(self.small.taken.load(Ordering::Acquire))?;
         self.note_pending(&outbox);
-        self.large.taken.store(frame.last, Ordering::Release);
-        Some((frame.last, frame.messages))
+        self.large.taken.store(last, Ordering::Release);
+        Some((last, frame))
     }
 
     /// A number that no question on this link had before.
@@ -295,7 +236,7 @@ impl Link {
     /// stream that comes to it would begin again and again.
     #[must_use]
     pub fn overflows(&self) -> bool {
-        let largest = || lock(&self.outbox).large.iter().map(|frame| frame.messages.len()).max();
+        let largest = || lock(&self.outbox).largest();
         let over = self.pending_in(Lane::Large).checked_sub(OVERFLOW_BYTES);
         self.pending_in(Lane::Small) >= OVERFLOW_BYTES
             || over.is_some_and(|over| largest().is_some_and(|it| it <= over))
@@ -373,8 +314,7 @@ impl Link {
     /// The last message that was appended to each lane.
     #[must_use]
     pub fn appended_last(&self) -> Acknowledged {
-        let outbox = lock(&self.outbox);
-        Acknowledged { small: outbox.small_last, large: outbox.large_last }
+        lock(&self.outbox).last()
     }
 
     /// Messages that were appended and not yet acknowledged.
@@ -460,52 +400,6 @@ impl Link {
         }
         let _removed_if_dropped = Registered { track, key };
         receiver.await.map_err(|_| Broken)
-    }
-}
-
-impl Outbox {
-    fn append_small(&mut self, message: &Message<&Rope>, is_broken: bool) -> Place {
-        self.small_last += 1;
-        let place = Place { lane: Lane::Small, position: self.small_last };
-        if is_broken {
-            return place;
-        }
-        if self.small.back().is_none_or(|(_, frame)| frame.len() >= FRAME_BYTES) {
-            self.small.push_back((place.position, std::mem::take(&mut self.spare)));
-        }
-        let (last, frame) = self.small.back_mut().expect("one was just added if there was none");
-        let before = frame.len();
-        message.encode(frame);
-        *last = place.position;
-        self.small_bytes += frame.len() - before;
-        place
-    }
-
-    /// Appends a message that is written already, as a frame of its own.
-    fn append_frame(&mut self, partition: PartitionId, messages: Rope, is_broken: bool) -> Place {
-        self.large_last += 1;
-        let (last, after) = (self.large_last, self.small_last);
-        if !is_broken {
-            self.in_large.insert(partition, last);
-            self.large_bytes += messages.len();
-            self.large.push_back(LargeFrame { last, after, messages });
-        }
-        Place { lane: Lane::Large, position: last }
-    }
-
-    /// Appends a small message that must not overtake a large one.
-    fn append_large(&mut self, message: &Message<&Rope>, is_broken: bool) -> Place {
-        let has_room = |frame: &&mut LargeFrame| frame.messages.len() < SHARED_FRAME_BYTES;
-        let Some(frame) = self.large.back_mut().filter(has_room).filter(|_| !is_broken) else {
-            return self.append_frame(message.partition, written(message), is_broken);
-        };
-        self.large_last += 1;
-        let before = frame.messages.len();
-        message.encode(&mut frame.messages);
-        (frame.last, frame.after) = (self.large_last, self.small_last);
-        self.large_bytes += frame.messages.len() - before;
-        self.in_large.insert(message.partition, self.large_last);
-        Place { lane: Lane::Large, position: self.large_last }
     }
 }
 

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use korum_protocol::id::Epoch;
+use korum_protocol::map::PartitionId;
 
 use super::super::message::Body;
 use super::super::primary::Waits;
 use super::*;
+use crate::replication::outbox::FRAME_BYTES;
 
 fn link() -> Link {
     Link::new(NodeId(1), Incarnation(1))

@@ -9,6 +9,7 @@ pub mod effect;
 pub mod follow;
 pub mod history;
 pub mod copies;
+mod outbox;
 pub mod primary;
 pub mod waits;
 pub mod stopwatch;

@@ -1,0 +1,147 @@
+//! Messages of one link that wait to be written.
+//!
+//! For: giving each its position, gathering them into frames, and keeping a partition's order across the two lanes.
+//! Not here: why there are lanes, the lock, and acknowledgements (`link`).
+
+use std::collections::{HashMap, VecDeque};
+
+use korum_protocol::map::PartitionId;
+use korum_protocol::rope::Rope;
+
+use super::credit::Credit;
+use super::link::{Lane, Place};
+use super::message::{Acknowledged, Message};
+
+/// Bytes of messages after which a new frame begins, bytes: a frame is acknowledged as a whole, so small
+/// beside what an answer can wait for.
+pub(super) const FRAME_BYTES: usize = 1 << 20;
+/// The same, for small messages of the large lane.
+const SHARED_FRAME_BYTES: usize = 16 << 10;
+
+/// Both lanes. On a broken link a message gets its position, and is not kept.
+#[derive(Default)]
+pub(super) struct Outbox {
+    /// What becomes one frame each, with the position of its last message.
+    small: VecDeque<(u64, Rope)>,
+    /// Room for the next one.
+    spare: Rope,
+    small_bytes: usize,
+    small_last: u64,
+    large: VecDeque<LargeFrame>,
+    large_bytes: usize,
+    large_last: u64,
+    /// Partitions whose last message went to the large lane, with its position there.
+    in_large: HashMap<PartitionId, u64>,
+    pub credit: Credit,
+}
+
+/// A frame of the large lane.
+struct LargeFrame {
+    /// The position of its last message.
+    last: u64,
+    /// The position in the small lane that must be taken before.
+    after: u64,
+    messages: Rope,
+}
+
+pub(super) fn written(message: &Message<&Rope>) -> Rope {
+    let mut written = Rope::new();
+    message.encode(&mut written);
+    written
+}
+
+impl Outbox {
+    pub fn append_small(&mut self, message: &Message<&Rope>, is_broken: bool) -> Place {
+        self.small_last += 1;
+        let place = Place { lane: Lane::Small, position: self.small_last };
+        if is_broken {
+            return place;
+        }
+        if self.small.back().is_none_or(|(_, frame)| frame.len() >= FRAME_BYTES) {
+            self.small.push_back((place.position, std::mem::take(&mut self.spare)));
+        }
+        let (last, frame) = self.small.back_mut().expect("one was just added if there was none");
+        let before = frame.len();
+        message.encode(frame);
+        *last = place.position;
+        self.small_bytes += frame.len() - before;
+        place
+    }
+
+    /// Appends a message that is written already, as a frame of its own.
+    pub fn append_frame(&mut self, partition: PartitionId, messages: Rope, is_broken: bool) -> Place {
+        self.large_last += 1;
+        let (last, after) = (self.large_last, self.small_last);
+        if !is_broken {
+            self.in_large.insert(partition, last);
+            self.large_bytes += messages.len();
+            self.large.push_back(LargeFrame { last, after, messages });
+        }
+        Place { lane: Lane::Large, position: last }
+    }
+
+    /// Appends a small message that must not overtake a large one.
+    pub fn append_large(&mut self, message: &Message<&Rope>, is_broken: bool) -> Place {
+        let has_room = |frame: &&mut LargeFrame| frame.messages.len() < SHARED_FRAME_BYTES;
+        let Some(frame) = self.large.back_mut().filter(has_room).filter(|_| !is_broken) else {
+            return self.append_frame(message.partition, written(message), is_broken);
+        };
+        self.large_last += 1;
+        let before = frame.messages.len();
+        message.encode(&mut frame.messages);
+        (frame.last, frame.after) = (self.large_last, self.small_last);
+        self.large_bytes += frame.messages.len() - before;
+        self.in_large.insert(message.partition, self.large_last);
+        Place { lane: Lane::Large, position: self.large_last }
+    }
+
+    /// Is a message of this partition under way in the large lane, which is acknowledged up to this position?
+    pub fn follows_large(&mut self, partition: PartitionId, acknowledged: u64) -> bool {
+        if self.in_large.is_empty() {
+            return false;
+        }
+        if self.large_last <= acknowledged {
+            self.in_large.clear();
+        }
+        let is_under_way = self.in_large.get(&partition).is_some_and(|&last| last > acknowledged);
+        if !is_under_way {
+            self.in_large.remove(&partition);
+        }
+        is_under_way
+    }
+
+    /// The next small frame, with the position of its last message.
+    pub fn take_small(&mut self) -> Option<(u64, Rope)> {
+        self.small.pop_front().inspect(|(_, frame)| self.small_bytes -= frame.len())
+    }
+
+    /// The next large one, unless it would overtake a small message behind position `small_taken`.
+    pub fn take_large(&mut self, small_taken: u64) -> Option<(u64, Rope)> {
+        let frame = self.large.pop_front_if(|frame| frame.after <= small_taken)?;
+        self.large_bytes -= frame.messages.len();
+        Some((frame.last, frame.messages))
+    }
+
+    /// Keeps the room of a small frame for the next one.
+    pub fn give_back(&mut self, empty: Rope) {
+        self.spare = empty;
+    }
+
+    /// What waits in a lane, bytes.
+    pub fn bytes(&self, lane: Lane) -> usize {
+        match lane {
+            Lane::Small => self.small_bytes,
+            Lane::Large => self.large_bytes,
+        }
+    }
+
+    /// The longest frame of the large lane, bytes.
+    pub fn largest(&self) -> Option<usize> {
+        self.large.iter().map(|frame| frame.messages.len()).max()
+    }
+
+    /// The last message that was appended to each lane.
+    pub fn last(&self) -> Acknowledged {
+        Acknowledged { small: self.small_last, large: self.large_last }
+    }
+}
