@@ -17,8 +17,7 @@ const VALUE_BYTES: usize = 1000;
 fn limited(cluster: &Cluster, policy: &str, nodes: usize) -> Vec<Connection> {
     let mut clients: Vec<Connection> = (0..nodes).map(|node| cluster.client(node)).collect();
     for client in &mut clients {
-        // What a node needs itself counts for half of its limit at most.
-        let limit = (figure(client, "used_memory") + ROOM).min(2 * ROOM);
+        let limit = limit_for(client, ROOM);
         assert!(
             client
                 .call(&format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}"))
@@ -27,6 +26,11 @@ fn limited(cluster: &Cluster, policy: &str, nodes: usize) -> Vec<Connection> {
         );
     }
     clients
+}
+
+/// The limit that leaves an empty node so much for data. Of any it has 8 MiB, and a quarter of the rest.
+fn limit_for(client: &mut Connection, room: u64) -> u64 {
+    (figure(client, "used_memory") + room).min(4 * room - 3 * (8 << 20))
 }
 
 fn figure(client: &mut Connection, name: &str) -> u64 {
@@ -199,6 +203,25 @@ fn is_there(client: &mut Connection, number: usize) -> bool {
     client.call(&format!("EXISTS k:{number}")).expect("EXISTS").integer() == Some(1)
 }
 
+#[test]
+fn a_small_limit_is_all_for_data_and_keys_that_are_read_stay_and_tell_it() {
+    let cluster = Cluster::start(1);
+    let client = &mut cluster.client(0);
+    let set = "CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lfu maxmemory-clients 0";
+    assert!(client.call(set).expect("CONFIG").is_ok());
+    assert!(fill(client, "hot", 300, &[]).is_empty());
+    assert_eq!(client.call("OBJECT FREQ hot:0").expect("OBJECT").integer(), Some(0));
+    let hot: Vec<String> = (0..300).map(|number| format!("hot:{number}")).collect();
+    for round in 0..10 {
+        assert_eq!(client.call(&format!("TOUCH {}", hot.join(" "))).expect("TOUCH").integer(), Some(300));
+        // More than there is room for.
+        assert!(fill(client, &format!("cold{round}"), 2500, &[]).is_empty());
+    }
+    assert_eq!(client.call("OBJECT FREQ hot:0").expect("OBJECT").integer(), Some(7));
+    let keys = client.call("DBSIZE").expect("DBSIZE").integer().expect("a number");
+    assert!((1400..2100).contains(&keys), "{keys}");
+}
+
 /// Data with which the node learns what its allocator loses, bytes.
 const MUCH: u64 = 40 << 20;
 
@@ -207,8 +230,7 @@ fn clients_that_read_nothing_are_closed_and_no_key_goes_for_them() {
     let _alone = alone();
     let cluster = Cluster::start(1);
     let client = &mut cluster.client(0);
-    // What the node needs itself counts for half of its limit at most.
-    let limit = (figure(client, "used_memory") + MUCH).min(2 * MUCH);
+    let limit = limit_for(client, MUCH);
     let set = format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru maxmemory-clients 0");
     assert!(client.call(&set).expect("CONFIG").is_ok());
     let item = vec![b'i'; VALUE_BYTES];

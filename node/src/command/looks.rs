@@ -21,11 +21,20 @@ pub struct Looks {
     parts: Vec<(CommandId, u64, u64)>,
     /// Reads count as uses of a key.
     pub marks_access: bool,
+    /// `OBJECT FREQ` may tell of these.
+    pub tells_frequency: bool,
 }
 
 impl Default for Looks {
     fn default() -> Self {
-        Self { hits: 0, misses: 0, is_counted: false, parts: Vec::new(), marks_access: true }
+        Self {
+            hits: 0,
+            misses: 0,
+            is_counted: false,
+            parts: Vec::new(),
+            marks_access: true,
+            tells_frequency: false,
+        }
     }
 }
 

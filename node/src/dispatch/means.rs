@@ -6,6 +6,7 @@
 use korum_protocol::resp::{Args, ReplyWriter};
 
 use crate::command::{Call, Later, Looks, Names};
+use crate::config::live::POLICIES;
 use crate::env::random::Random;
 use crate::node::Node;
 use crate::replication::effect::Effects;
@@ -38,6 +39,7 @@ impl Means {
         reply: ReplyWriter<'a>,
     ) -> Call<'a> {
         let Self { now_ms, random, looks, is_full, source, later } = self;
+        looks.tells_frequency = POLICIES[node.live.policy()].ends_with("lfu");
         Call {
             args,
             names,

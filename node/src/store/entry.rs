@@ -146,7 +146,14 @@ impl<'a> EntryRef<'a> {
         Heat(self.bytes[HEAT])
     }
 
+    /// Rounds of evictions in which it was used, the present one included: 0 to 8.
+    #[must_use]
+    pub fn frequency(self) -> u8 {
+        self.heat().uses() + u8::from(self.was_used())
+    }
+
     /// The number under which its value is kept elsewhere.
+    #[inline]
     pub(super) fn wide_number(self) -> Option<u32> {
         if self.kind() < KIND_WIDE {
             return None;
@@ -286,6 +293,7 @@ impl<'a> EntryRef<'a> {
 
     /// Bytes of its own, wherever they are.
     #[must_use]
+    #[inline]
     pub fn heap_bytes(self) -> usize {
         self.packed_len() + self.wide().map_or(0, Wide::heap_bytes)
     }

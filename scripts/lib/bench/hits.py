@@ -35,9 +35,9 @@ def run(bench, options):
     rows = [[f"{name} {share:g} %", *compare(theirs, korum, trace, share)]
             for name, trace in traces.items() for share in options.shares]
     means = [statistics.fmean(column) for column in list(zip(*rows))[-len(WAYS):]]
-    head = ["", "keys", "korum held", "LRU misses %", f"{theirs.server.name} misses %", *(f"same {way} %" for way in WAYS)]
+    head = ["", "keys", "korum held", "they held", "LRU misses %", f"{theirs.server.name} misses %", *(f"same {way} %" for way in WAYS)]
     report.table("misses, and by how much Korum's differ (less is better)", head,
-                 [*rows, ["mean", None, None, None, None, *means]])
+                 [*rows, ["mean", None, None, None, None, None, *means]])
 
 
 def read(path, most):
@@ -61,10 +61,10 @@ def compare(theirs, korum, trace, share):
     keys = max(1, int(len(set(trace)) * share / 100))
     room = theirs.room_for(keys)
     limit = theirs.limit_for(room)
-    exact, (sampled, _) = lru_misses(trace, keys), theirs.play(trace, limit)
+    exact, (sampled, held) = lru_misses(trace, keys), theirs.play(trace, limit)
     ours = [korum.play_holding(trace, keys), korum.play(trace, korum.limit_for(room)), korum.play(trace, limit)]
     changes = [100 * (misses / min(exact, sampled) - 1) for misses, _ in ours]
-    return [keys, ours[0][1], 100 * exact / len(trace), 100 * sampled / len(trace), *changes]
+    return [keys, ours[0][1], held, 100 * exact / len(trace), 100 * sampled / len(trace), *changes]
 
 
 def lru_misses(trace, keys):
@@ -90,6 +90,8 @@ class Cache:
 
     def room_for(self, keys):
         """Bytes that so many keys take."""
+        self.play(range(keys), 0)  # a server allocates for the first use of a command
+        self.server.info()
         before = self.when_empty(self.COUNTED)
         self.play(range(keys), 0)
         return max(1, int(self.server.info()[self.COUNTED]) - before)

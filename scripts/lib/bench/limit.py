@@ -69,7 +69,7 @@ def measure(bench, options, report, case):
             report.note(f"{case}, {size} B: the first error was {told['first_error']}")
         memory = [fields_of(node.call("INFO", "memory")) for node in limited]
         peak, used, data = (100 * max(int(one[name]) for one in memory) / limit
-                      for name in ("used_memory_rss_peak", "used_memory_peak", "used_memory_dataset"))
+                            for name in ("used_memory_rss_peak", "used_memory_peak", "used_memory_dataset"))
         share = None if case == "copies" else 100 * least_share(server)  # nobody writes to the third
         yield [f"{case}, {size} B", peak, used, data, share, told["per_second"] * each / (1 << 20),
                told["max_us"] / 1000, told["errors"]]

@@ -72,9 +72,12 @@ pub fn object_idletime(call: &mut Call<'_>) {
     }
 }
 
-/// `OBJECT FREQ key`: an error, while no eviction policy counts accesses.
+/// `OBJECT FREQ key`: [`EntryRef::frequency`]. As in Redis, only under a policy that is named `lfu`.
 pub fn object_freq(call: &mut Call<'_>) {
-    if object(call).is_some() {
+    let Some(frequency) = object(call).map(EntryRef::frequency) else { return };
+    if call.looks.tells_frequency {
+        call.reply.integer(frequency.into());
+    } else {
         call.reply.error(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when \
              switching between policies at runtime LRU and LFU data will take some time to adjust.",

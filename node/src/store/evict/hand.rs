@@ -6,6 +6,7 @@
 use rand::RngExt;
 use smallvec::SmallVec;
 
+use super::census::Census;
 use super::threshold::Threshold;
 use super::{Order, Policy};
 use crate::env::random::Random;
@@ -22,8 +23,6 @@ pub const ROUND_SHARE: f64 = 1.0 / 16.0;
 const OVER_SHARE: f64 = 2.0;
 /// So many times sooner or later at most a key goes for being larger or smaller than usual.
 const SIZE_WEIGHT_MAX: f32 = 4.0;
-/// The usual size is the mean of about so many keys.
-const SIZE_SAMPLES: f32 = 4096.0;
 
 /// What visits are to do.
 #[derive(Clone, Copy, Debug)]
@@ -64,9 +63,7 @@ pub struct Hand {
     /// By which the threshold was found.
     policy: Option<Policy>,
     threshold: Threshold,
-    /// Of keys that were seen lately; older ones count less.
-    keys: f32,
-    bytes: f32,
+    census: Census,
     /// The part of a key that should have gone from earlier segments.
     owed: f64,
     /// Of the segment that is visited.
@@ -84,8 +81,7 @@ impl Hand {
             round: 0,
             policy: None,
             threshold: Threshold::default(),
-            keys: 0.0,
-            bytes: 0.0,
+            census: Census::default(),
             owed: 0.0,
             candidates: Vec::new(),
             random,
@@ -155,17 +151,21 @@ impl Hand {
         }
         // High ages take their steps in different rounds in different partitions.
         let turn = self.round + self.partition;
-        let per_byte = (self.keys + 1.0) / (self.bytes + 1.0);
-        let (now, mut bytes) = (seconds(wish.now_ms), 0);
+        let (usual, now, mut bytes) = (self.census, seconds(wish.now_ms), 0);
         self.candidates.clear();
         segment.pass(|offset, entry| {
-            let heat = entry.heat().passed(entry.was_used(), turn);
+            let (size, idle_seconds) = (entry.heap_bytes(), entry.idle_seconds(now));
+            let mut heat = entry.heat().passed(entry.was_used(), turn);
+            self.census.count(size);
+            if entry.heat().is_unseen() {
+                self.census.count_stranger(idle_seconds);
+                heat = heat.older(usual.missed_rounds(idle_seconds));
+            }
             if wish.policy.lets_go(entry) {
-                let size = entry.heap_bytes();
                 let weight_max = if heat.is_fresh() { 1.0 } else { SIZE_WEIGHT_MAX };
                 let coldness = match wish.policy.order {
                     Order::Use => {
-                        heat.coldness() * (size as f32 * per_byte).clamp(1.0 / SIZE_WEIGHT_MAX, weight_max)
+                        heat.coldness() * usual.relative_size(size).clamp(1.0 / SIZE_WEIGHT_MAX, weight_max)
                     }
                     Order::Chance => self.random.random(),
                     Order::Deadline => {
@@ -174,14 +174,12 @@ impl Hand {
                     }
                 };
                 self.threshold.note(coldness);
-                self.candidates.push(Candidate { coldness, idle_seconds: entry.idle_seconds(now), offset });
+                self.candidates.push(Candidate { coldness, idle_seconds, offset });
                 bytes += size;
             }
             heat
         });
-        let kept = (SIZE_SAMPLES / self.keys).min(1.0);
-        self.keys = self.keys * kept + self.candidates.len() as f32;
-        self.bytes = self.bytes * kept + bytes as f32;
+        self.census.fade();
         bytes
     }
 

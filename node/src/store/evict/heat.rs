@@ -47,6 +47,17 @@ impl Heat {
         usize::from(self.0) % AGES.len()
     }
 
+    /// Has the hand never come by?
+    pub(super) fn is_unseen(self) -> bool {
+        self.step() == 0
+    }
+
+    /// So many rounds older, as far as steps tell.
+    pub(super) fn older(self, rounds: usize) -> Self {
+        let age = usize::from(AGES[self.step()]) + rounds;
+        Self::new(self.uses(), AGES.partition_point(|&step| usize::from(step) <= age) - 1)
+    }
+
     /// Was it written or used in the round that has just ended?
     pub(super) fn is_fresh(self) -> bool {
         self.step() <= 1
@@ -58,7 +69,7 @@ impl Heat {
         let step = self.step();
         if was_used {
             // Who returns has had its use of this round.
-            return Self::new(if step == 0 { self.uses().max(1) } else { self.uses() + 1 }, 1);
+            return Self::new(if self.is_unseen() { self.uses().max(1) } else { self.uses() + 1 }, 1);
         }
         let is_due = AGES.get(step + 1).is_some_and(|next| turn & usize::from(next - AGES[step] - 1) == 0);
         Self(self.0 + u8::from(is_due))

@@ -10,6 +10,7 @@
 //! small ones; after Hyperbolic Caching (Blankstein et al., USENIX ATC 2017). As in S3-FIFO (Yang et al., SOSP 2023), a key
 //! that is never used goes soon, and one that comes back is known (`ghost`). A read sets one bit, and moves nothing.
 
+mod census;
 mod ghost;
 mod hand;
 mod heat;

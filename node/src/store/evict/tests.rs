@@ -7,6 +7,7 @@ use rand::SeedableRng;
 use super::*;
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
+use crate::store::keyspace::seconds;
 use crate::store::{Garbage, HashPosition, Keyspace, ValueRef};
 
 /// Keys that a cache holds.
@@ -42,8 +43,10 @@ impl Cache {
 
     fn put(&mut self, number: u64, bytes: usize, deadline_ms: Option<u64>) {
         self.shrink_to(ROOM - 1);
+        let second = seconds(self.wish.now_ms);
         let (key, value) = (number.to_le_bytes(), vec![b'v'; bytes]);
         let keyspace = self.keyspace(&key);
+        keyspace.tick(second);
         let is_new = !keyspace.contains(&key);
         keyspace.put(keyspace.place(&key), ValueRef::string(&value), deadline_ms, &mut Garbage::default());
         self.keys += usize::from(is_new);
@@ -153,6 +156,18 @@ fn before_the_hand_knows_anything_those_go_that_were_idle_longest() {
     }
     cache.shrink_to(250);
     assert_eq!(cache.held(0..200), 200);
+}
+
+#[test]
+fn a_cache_that_is_full_for_the_first_time_loses_its_oldest_keys() {
+    for mut cache in [64, 4096].map(|partitions| Cache::new(partitions, "allkeys-lru")) {
+        for number in 0..2700 {
+            cache.wish.now_ms = 100 * number;
+            cache.put(number, 100 + number as usize % 20, None);
+        }
+        let [old, young] = [0..500, 1000..2700].map(|numbers| cache.held(numbers));
+        assert!(old < 25 && young > 1680, "{old} of 500 and {young} of 1700");
+    }
 }
 
 #[test]
