@@ -207,7 +207,7 @@ fn is_there(client: &mut Connection, number: usize) -> bool {
 fn a_small_limit_is_all_for_data_and_keys_that_are_read_stay_and_tell_it() {
     let cluster = Cluster::start(1);
     let client = &mut cluster.client(0);
-    let set = "CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lfu maxmemory-clients 0";
+    let set = "CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lfu";
     assert!(client.call(set).expect("CONFIG").is_ok());
     assert!(fill(client, "hot", 300, &[]).is_empty());
     assert_eq!(client.call("OBJECT FREQ hot:0").expect("OBJECT").integer(), Some(0));
@@ -220,6 +220,30 @@ fn a_small_limit_is_all_for_data_and_keys_that_are_read_stay_and_tell_it() {
     assert_eq!(client.call("OBJECT FREQ hot:0").expect("OBJECT").integer(), Some(7));
     let keys = client.call("DBSIZE").expect("DBSIZE").integer().expect("a number");
     assert!((1400..2100).contains(&keys), "{keys}");
+}
+
+#[test]
+fn a_limit_that_is_lowered_far_refuses_nothing_and_leaves_the_keys_that_are_read() {
+    let cluster = Cluster::start_with(1, &["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru"]);
+    let client = &mut cluster.client(0);
+    assert!(fill(client, "hot", 100, &[]).is_empty());
+    let touch = (0..100).fold("TOUCH".to_owned(), |line, number| format!("{line} hot:{number}"));
+    // Keys so short that what finds and remembers them takes half as much again.
+    for first in (0..700_000).step_by(2000) {
+        let line =
+            (first..first + 2000).fold("MSET".to_owned(), |line, number| line + &format!(" {number:x} 1"));
+        assert!(client.call(&line).expect("MSET").is_ok());
+        assert_eq!(client.call(&touch).expect("TOUCH").integer(), Some(100));
+    }
+    assert!(figure(client, "evicted_keys") > 100_000);
+
+    assert!(client.call("CONFIG SET maxmemory 2mb").expect("CONFIG").is_ok());
+    wait::until("room is made", Duration::from_secs(10), || {
+        assert!(client.call("SET a b").expect("SET").is_ok());
+        let used = figure(client, "used_memory");
+        if used < 2100 << 10 { Ok(()) } else { Err(format!("{used} bytes are used")) }
+    });
+    assert_eq!(client.call(&touch).expect("TOUCH").integer(), Some(100));
 }
 
 /// Data with which the node learns what its allocator loses, bytes.
@@ -453,20 +477,21 @@ fn writes_go_on_when_much_is_too_much_at_once() {
 
 #[test]
 fn what_cannot_find_room_is_refused_soon_though_others_do() {
-    let cluster = Cluster::start_with(1, &["--maxmemory", "40mb", "--maxmemory-policy", "volatile-lru"]);
+    // So high that the node counts in full, and all by which it is raised is room.
+    let cluster = Cluster::start_with(1, &["--maxmemory", "80mb", "--maxmemory-policy", "volatile-lru"]);
     let mut client = cluster.client(0);
     let mut set = |name: &str, bytes: usize| {
         let began = Instant::now();
         let reply = client.call_bytes(&[b"SET", name.as_bytes(), &vec![b'v'; bytes]]).expect("SET");
         (reply.error().map(str::to_owned), began.elapsed())
     };
-    let refused = (0..20).find(|number| set(&format!("lasting:{number}"), 3_000_000).0.is_some());
+    let refused = (0..30).find(|number| set(&format!("lasting:{number}"), 3_000_000).0.is_some());
     assert!(refused.is_some());
     // What lasts may pass the limit a little: so much that the others find room.
-    assert!(cluster.client(0).call("CONFIG SET maxmemory 42mb").expect("CONFIG").is_ok());
+    assert!(cluster.client(0).call("CONFIG SET maxmemory 84mb").expect("CONFIG").is_ok());
     while_others_write(&cluster, &["EX", "1000"], || {
         for _ in 0..10 {
-            let (error, took) = set("another", 6_000_000);
+            let (error, took) = set("another", 12_000_000);
             assert_eq!(error.as_deref(), Some(OUT_OF_MEMORY));
             assert!(took < Duration::from_secs(1), "{took:?}");
         }

@@ -38,6 +38,9 @@ pub const POLICIES: &[&str] = &[
     "noeviction",
 ];
 
+/// What clients may hold under however small a memory limit, if it is given as a share, bytes: a few pipelines take that.
+const CLIENTS_SHARE_MIN: u64 = 8 << 20;
+
 /// The settings of a node. Shared by all threads.
 pub struct Live {
     /// Taken by those who change anything, so that one change comes after the other.
@@ -438,7 +441,10 @@ impl Live {
     pub fn maxmemory_clients(&self) -> u64 {
         match self.config().limits.maxmemory_clients {
             Share::Bytes(bytes) => bytes,
-            Share::Percent(percent) => self.maxmemory() / 100 * u64::from(percent),
+            Share::Percent(percent) => match self.maxmemory() / 100 * u64::from(percent) {
+                0 => 0,
+                bytes => bytes.max(CLIENTS_SHARE_MIN),
+            },
         }
     }
 

@@ -176,6 +176,8 @@ fn slow_clients_get_a_part_of_the_memory() {
     assert_eq!(live.maxmemory_clients(), 0);
     set(&live, &[("maxmemory", "1000mb")]).unwrap();
     assert_eq!(live.maxmemory_clients(), 250 << 20);
+    set(&live, &[("maxmemory", "1mb")]).unwrap();
+    assert_eq!(live.maxmemory_clients(), 8 << 20);
     set(&live, &[("maxmemory-clients", "7mb")]).unwrap();
     assert_eq!(live.maxmemory_clients(), 7 << 20);
     for wrong in ["0%", "101%", "x%", "-1"] {

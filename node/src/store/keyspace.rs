@@ -336,6 +336,7 @@ impl Keyspace {
 
     /// A key is about to be removed.
     fn leave(&mut self, place: Place<'_>, slot: Slot) {
+        self.ghost.fit(self.table.len() - 1);
         self.end_parts_of(place.key);
         let (room, deadline_ms) = (database::split(place.key).0, self.table.get(slot).deadline_ms());
         self.counts.move_deadline(room, deadline_ms, None);

@@ -151,7 +151,12 @@ impl Limit {
     fn used(&self, data: u64, limit: u64) -> u64 {
         let base = self.base.load(Relaxed);
         let base = if limit == 0 { base } else { base.min(limit.saturating_sub(ROOM_MIN) / 4 * 3) };
-        base + data + data / 1024 * self.loss.load(Relaxed)
+        base + self.with_loss(data)
+    }
+
+    /// So many bytes of data, and what the allocator loses on them.
+    fn with_loss(&self, data: u64) -> u64 {
+        data + data * self.loss.load(Relaxed) / 1024
     }
 
     /// The most that was used at any look.

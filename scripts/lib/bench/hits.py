@@ -123,10 +123,6 @@ class Node(Cache):
 
     COUNTED = "used_memory_dataset"
 
-    def __init__(self, server, size):
-        super().__init__(server, size)
-        server.call("CONFIG", "SET", "maxmemory-clients", 0)
-
     def limit_for(self, room):
         limit = super().limit_for(room)
         while True:

@@ -109,6 +109,12 @@ class Runs(unittest.TestCase):
         self.assertIn("Redis server v=", said)
         self.assertIn("cores", told["machine"])
 
+    def test_threads(self):
+        _, told = self.script("threads", "--rounds", 1, "--seconds", 0.1, "--keys", 2500)
+        rows = told["tables"][0]["rows"]
+        self.assertEqual([row[1] for row in rows], [1, 2] * 4)
+        self.assertTrue(all(row[2] > 0 for row in rows), rows)
+
     def test_memory(self):
         words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--rounds", 1, "--settle", 0.1, "--give-back", 0.1]
         _, told = self.script("memory", *words)
@@ -123,7 +129,7 @@ class Runs(unittest.TestCase):
             print(*[*range(1000)] * 4, sep="\n", file=trace, flush=True)
             _, told = self.script("hits", trace.name, "--shares", 500, "--tenants", 2)
         # Everything fits, so each key is missed once, by all.
-        self.assertEqual(told["tables"][0]["rows"][0][1:], [10_000, 2000, 25, 25, 0, 0, 0])
+        self.assertEqual(told["tables"][0]["rows"][0][1:], [10_000, 2000, 2000, 25, 25, 0, 0, 0])
 
     def test_fill(self):
         _, told = self.script("fill", "--keys", 2000, "--rate", 10_000, "--tag")

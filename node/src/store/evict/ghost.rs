@@ -12,6 +12,10 @@ use crate::store::HashPosition;
 const USES: u16 = (1 << USES_BITS) - 1;
 /// Most places: 16 million keys of one partition.
 const PLACES_BITS_MAX: u32 = 24;
+/// Places for each key beyond which a table shrinks: it grows to two at most.
+const PLACES_EACH_MAX: usize = 3;
+/// So many places are the smallest allocation.
+const PLACES_KEPT: usize = 8;
 
 /// Fingerprints of evicted keys.
 #[derive(Debug, Default)]
@@ -38,6 +42,16 @@ impl Ghost {
         }
         let (place, print) = self.find(position);
         self.prints[place] = print | u16::from(heat.uses());
+    }
+
+    /// So many keys are left: it takes no more room than they are worth.
+    #[inline]
+    pub fn fit(&mut self, len: usize) {
+        if self.prints.len() > PLACES_KEPT.max(PLACES_EACH_MAX * len) {
+            let bits = len.next_power_of_two().ilog2();
+            self.prints = self.prints.iter().copied().step_by(1 << (self.bits - bits)).collect();
+            self.bits = bits;
+        }
     }
 
     /// What a key that arrives begins with; it is forgotten then.
@@ -77,6 +91,18 @@ mod tests {
         assert_eq!(ghost.take(position(1)).uses(), 0);
         ghost.note(position(1), Heat::returned(1), 100);
         assert_eq!([2, 1, 1].map(|number| ghost.take(position(number)).uses()), [0, 5, 0]);
+    }
+
+    #[test]
+    fn it_shrinks_with_the_keys_that_are_left_and_goes_on_working() {
+        let mut ghost = Ghost::default();
+        ghost.note(position(0), Heat::default(), 100_000);
+        for len in (0..100_000).rev() {
+            ghost.fit(len);
+            assert!(ghost.prints.capacity() <= PLACES_KEPT.max(PLACES_EACH_MAX * len), "{len}");
+            ghost.note(position(1), Heat::default(), len);
+            assert_eq!(ghost.take(position(1)).uses(), 2);
+        }
     }
 
     #[test]

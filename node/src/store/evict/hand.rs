@@ -44,7 +44,7 @@ pub struct Visit {
     pub keys: usize,
     /// Keys that went.
     pub evicted: usize,
-    /// What the keys took that may go, bytes.
+    /// What the keys took that may go, with their part of index and ghost, bytes.
     pub bytes: usize,
 }
 
@@ -111,9 +111,14 @@ impl Hand {
     /// Makes room in the next segment of the partition whose turn it is, records it, and goes on. On primaries only.
     pub fn visit(&mut self, keyspace: &mut Keyspace, wish: &Wish, effects: &mut Effects) -> Visit {
         let until = keyspace.table.segment(self.at).map_or(HashPosition::END, |(range, _)| range.until);
-        let mut visit = Visit::default();
+        let (mut visit, ghost_each) =
+            (Visit::default(), keyspace.ghost.heap_bytes() / keyspace.table.len().max(1));
         if let Some(segment) = keyspace.table.segment_mut(self.at) {
-            visit = Visit { keys: segment.len(), bytes: self.judge(segment, wish), evicted: 0 };
+            let beside_each =
+                ghost_each + (segment.heap_bytes() - segment.entry_bytes()) / segment.len().max(1);
+            let own = self.judge(segment, wish);
+            visit =
+                Visit { keys: segment.len(), bytes: own + beside_each * self.candidates.len(), evicted: 0 };
             self.choose(wish.share);
             let mut bytes = 0;
             let chosen = self.candidates.iter().map(|candidate| segment.at(candidate.offset));

@@ -18,6 +18,8 @@ use crate::store::partition::{Partition, Role};
 
 /// By this factor more is taken than is wanted, if a round finds as much as the last: keys differ in size.
 const SPARE: f64 = 1.5;
+/// The most that goes in one round: if all keys went until it is enough, the hot ones would go too.
+const SHARE_MAX: f64 = 0.5;
 /// Looks at a key or a partition in one step, some hundred microseconds.
 const LOOKS: usize = 8192;
 /// A key that goes takes as long as so many looks.
@@ -63,7 +65,7 @@ struct Rounds {
     /// A partition could not be seen in this one.
     is_blind: bool,
     outlook: Option<Outlook>,
-    /// So many in a row have freed less than was still wanted: each doubles the share that goes.
+    /// So many whole ones in a row have freed less than was still wanted: each doubles the share that goes.
     scarce: u8,
 }
 
@@ -76,7 +78,8 @@ impl Rounds {
             self.ended += 1;
             self.outlook =
                 Some(Outlook { may_go: self.may_go, is_whole: !self.is_blind, rounds: self.ended });
-            self.scarce = if self.freed < wanted { self.scarce.saturating_add(1) } else { 0 };
+            self.scarce =
+                if self.freed < wanted { self.scarce.saturating_add((!self.is_blind).into()) } else { 0 };
             // This end is the next one's beginning.
             self.passed = 1;
         }
@@ -127,7 +130,7 @@ impl Evictor {
         let urgency = f64::from(self.rounds.as_ref().map_or(0, |rounds| rounds.scarce)).exp2();
         let wish = Wish {
             policy,
-            share: ((SPARE * excess as f64 / may_go as f64).max(ROUND_SHARE) * urgency).min(1.0),
+            share: ((SPARE * excess as f64 / may_go as f64).max(ROUND_SHARE) * urgency).min(SHARE_MAX),
             bytes_max: excess.max(CREDIT_MAX) as usize,
             now_ms: node.clock().wall_ms(),
         };
@@ -140,7 +143,7 @@ impl Evictor {
             freed += bytes;
             looks += 1 + visit.keys + visit.evicted * LOOKS_PER_EVICTION;
             if let Some(rounds) = &mut self.rounds {
-                rounds.may_go += (visit.bytes as u64).saturating_sub(bytes);
+                rounds.may_go += node.limit.with_loss((visit.bytes as u64).saturating_sub(bytes));
                 rounds.freed += bytes;
                 if self.hand.is_at_start() {
                     rounds.pass(node.store().len(), excess);
@@ -162,12 +165,16 @@ impl Evictor {
             self.note_blind();
             return None;
         };
+        if guard.keyspace.is_empty() {
+            guard.spare_the_count();
+            return None;
+        }
         let partition = &mut *guard;
         let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
             return None;
         };
         let is_copied = |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && !copy.is_unsent());
-        if !self.copied_by.is_none_or(is_copied) || keyspace.is_empty() {
+        if !self.copied_by.is_none_or(is_copied) {
             return None;
         }
         if !node.is_leased() || primary.admits(true) != Admission::Ready {

@@ -211,7 +211,7 @@ impl Search {
     }
 }
 
-/// If so many bytes may go, others surely stay too many. Keys take somewhat more than their entries.
+/// If so many bytes may go, others surely stay too many. What keys free is known only roughly.
 pub(super) fn is_too_little(may_go: u64, excess: u64) -> bool {
     may_go + may_go / 4 < excess
 }
