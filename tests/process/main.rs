@@ -21,6 +21,7 @@ mod drain;
 mod empty_restart;
 mod flap;
 mod functions;
+mod intake;
 mod join;
 mod kill;
 mod large;

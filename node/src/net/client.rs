@@ -373,6 +373,11 @@ impl Client {
         self.wake.until(|| self.is_killed()).await;
     }
 
+    /// Returns when it has been killed, or has messages. May be dropped at any time.
+    pub(super) async fn needed(&self) {
+        self.wake.until(|| self.is_killed() || self.has_messages()).await;
+    }
+
     /// Lets its task look at its state anew, in whatever places it waits; or when it looks next.
     pub fn wake(&self) {
         self.wake.give();

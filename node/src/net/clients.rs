@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 pub use super::client::{Client, Flag, Unblock, is_valid_name};
+use super::intake::Intake;
 use super::monitors::Monitors;
 use super::outbox::Limits;
 use super::pubsub::Hub;
@@ -89,6 +90,8 @@ pub struct Registry {
     pub tracker: Tracker,
     /// Who watches what comes in.
     pub monitors: Monitors,
+    /// Whose long request is read next.
+    pub intake: Intake,
 }
 
 /// A place in the registry; dropping it gives the place back.

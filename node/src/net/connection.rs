@@ -22,6 +22,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::ahead::{Ahead, WORTH_IT};
 use super::clients::{Client, Flag, Place};
+use super::intake::Turn;
 use super::measure::{Measure, note_late};
 use super::session::{PortKind, Session};
 use super::socket::Socket;
@@ -59,6 +60,8 @@ pub struct Connection {
     pub(super) session: Session,
     pub(super) parser: RequestParser,
     pub(super) input: BytesMut,
+    /// Of the long request with which the input begins, under a memory limit.
+    turn: Option<Turn>,
     ahead: Ahead,
     pub(super) output: Rope,
     pub(super) batch: Batch,
@@ -108,6 +111,7 @@ impl Connection {
         let mut connection = Self {
             parser: RequestParser::new(limits),
             input: BytesMut::new(),
+            turn: None,
             ahead: Ahead::default(),
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
@@ -126,33 +130,44 @@ impl Connection {
         loop {
             let (consumed, after, mut done_at) = self.take_batch();
             if !self.batch.is_empty() {
-                self.node.stats.of(worker_number()).add_own(Counter::Commands, self.batch.len() as u64);
+                let stats = self.node.stats.of(worker_number());
+                stats.add_own(Counter::Commands, self.batch.len() as u64);
+                stats.add_own(Counter::InRows, self.batch.short_len() as u64);
                 if self.batch.len() >= WORTH_IT {
                     self.node.rounds.join(worker_number(), []);
                     self.node.rounds.others(worker_number(), self.node.store()).await;
                     // The lease is looked at behind every pause: nothing comes between that and the answer.
                     done_at = self.node.clock().now();
                 }
-                let input = std::mem::take(&mut self.input);
-                self.answer_batch(&input, done_at).await;
-                self.input = input;
+                if !self.answer_short(done_at) {
+                    let input = std::mem::take(&mut self.input);
+                    self.answer_batch(&input, done_at).await;
+                    self.input = input;
+                }
             }
             self.input.advance(consumed);
+            if consumed > 0 {
+                self.end_turn();
+            }
             let mut used = consumed;
             match after {
                 After::Alone(spec, length) => {
                     let request = self.input.split_to(length).freeze();
-                    self.run_alone(spec, &request).await;
+                    // It may wait for any time.
+                    self.end_turn();
+                    Box::pin(self.run_alone(spec, &request)).await;
                     used += length;
                 }
                 After::Large(spec, length) => {
                     // Its own replies, and those of its slices, begin with an empty buffer.
                     self.write().await?;
                     let request = self.input.split_to(length).freeze();
-                    self.run_large(spec, request).await;
+                    Box::pin(self.run_large(spec, request)).await;
+                    self.end_turn();
                     used += length;
                 }
-                After::Continue | After::Paused | After::Close => {}
+                After::Paused | After::Close => self.turn = None,
+                After::Continue => {}
             }
             if used > consumed {
                 // It may have waited for long: its silence begins with the answer.
@@ -180,11 +195,22 @@ impl Connection {
         }
     }
 
+    /// As [`Self::answer_batch`], if nothing but short requests has run and nothing has to be waited for; else false.
+    fn answer_short(&mut self, done_at: Tick) -> bool {
+        let is_done = self.batch.is_short() && self.batch.is_settled(&self.node, done_at);
+        if is_done {
+            self.batch.count_looks(&self.node);
+            self.session.written.extend(self.batch.written_async());
+            std::mem::swap(&mut self.output, self.batch.plain_mut());
+            self.pace(self.batch.len());
+        }
+        is_done
+    }
+
     /// Waits for what the batch depends on, whose requests are in `input`, and moves its replies to the output
     /// buffer. `done_at`: a look at the clock after the last of it was executed.
     pub(super) async fn answer_batch(&mut self, input: &[u8], done_at: Tick) {
         let stats = self.node.stats.of(worker_number());
-        stats.add_own(Counter::InRows, self.batch.short_len() as u64);
         let mut deadline = done_at + self.node.config().limits.patience(input.len());
         let is_settled = self.batch.is_settled(&self.node, done_at);
         if !is_settled || self.batch.has_tasks() || self.batch.has_published() {
@@ -201,11 +227,6 @@ impl Connection {
         self.batch.count_looks(&self.node);
         self.session.written.extend(self.batch.written_async());
         let batch_len = self.batch.len().max(1);
-        if is_settled && self.batch.is_short() {
-            std::mem::swap(&mut self.output, self.batch.plain_mut());
-            self.pace(batch_len);
-            return;
-        }
         if self.batch.is_plain() {
             for (command, reply) in self.batch.plain_errors() {
                 stats.add_error_reply(reply);

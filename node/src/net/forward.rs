@@ -478,13 +478,14 @@ fn decode_answers(mut body: Bytes) -> Option<Vec<Answer>> {
         if body.len() < length {
             return None;
         }
-        let mut bytes = body.split_to(length);
         let reply = if copy.is_empty() {
+            let mut bytes = body.split_to(length);
             // Its head is copied, so that it can be looked at.
             let mut reply = Rope::from(&bytes.split_to(length.min(REPLY_HEAD_BYTES))[..]);
             reply.push(bytes);
             reply
         } else {
+            body.advance(length);
             copy.advance(1 + 4);
             copy.split_to(length).into()
         };

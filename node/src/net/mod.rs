@@ -9,6 +9,7 @@ pub mod tls;
 pub mod socket;
 pub mod connection;
 mod large;
+pub mod intake;
 pub mod session;
 pub mod clients;
 pub mod client;

@@ -74,6 +74,20 @@ impl Socket {
         if let Self::Tls(stream) = self { stream.flush().await } else { Ok(()) }
     }
 
+    /// Hands the system as much as it takes without waiting; how many bytes that is. The rest, and with TLS all of it, is
+    /// for [`Self::send`].
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    #[inline]
+    pub fn offer(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Self::Plain(stream) = self else { return Ok(0) };
+        match Pin::new(stream).poll_write(&mut Context::from_waker(Waker::noop()), bytes) {
+            Poll::Ready(taken) => taken,
+            Poll::Pending => Ok(0),
+        }
+    }
+
     /// Moves it to the runtime that this is called on.
     ///
     /// # Errors

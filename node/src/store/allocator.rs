@@ -14,6 +14,8 @@ use std::alloc::{GlobalAlloc, Layout};
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_option_use_numa_nodes};
 use mimalloc::MiMalloc;
 
+use super::near::LINE_BYTES;
+
 /// How long free pages are kept, ms. The crate has no name for this option, which comes before one that it names.
 const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
 /// So long: a cache at its limit frees a page for each that it takes, tens of megabytes in a second.
@@ -32,8 +34,9 @@ pub const SHORT_BYTES_MAX: usize = 7 << 10;
 /// The allocator of the process.
 pub struct Allocator;
 
+/// What is aligned to the lines of a cache is read by every request, and stays where there are large pages.
 fn is_long(layout: Layout) -> bool {
-    layout.size() > SHORT_BYTES_MAX && layout.align() <= space::UNIT_BYTES
+    layout.size() > SHORT_BYTES_MAX && layout.align() < LINE_BYTES
 }
 
 #[expect(unsafe_code, reason = "the trait of allocators is unsafe")]

@@ -168,6 +168,15 @@ impl RequestParser {
         self.wanted
     }
 
+    /// After [`Parsed::Incomplete`] inside a bulk string: the bytes of the request up to that string's end, and those of
+    /// the whole if the remaining arguments are like the others. Otherwise zeros.
+    #[must_use]
+    pub fn extent(&self) -> (usize, usize) {
+        let Stage::Body(length) = self.stage else { return (0, 0) };
+        let (known, seen) = (self.position + length + 2, self.ranges.len() + 1);
+        (known, known.saturating_add((known / seen).saturating_mul(self.remaining - 1)))
+    }
+
     /// Forgets the request that it is in: the next call begins anew, wherever the caller wants.
     pub fn restart(&mut self) {
         self.stage = Stage::Start;

@@ -40,6 +40,18 @@ fn a_long_line_byte_by_byte_costs_linear_work() {
 }
 
 #[test]
+fn the_extent_of_a_request_is_guessed_by_what_has_come() {
+    let extent = |bytes: &[u8]| {
+        let mut parser = RequestParser::default();
+        assert_eq!(parser.parse(bytes), Ok(Parsed::Incomplete));
+        parser.extent()
+    };
+    assert_eq!(extent(b"*2\r\n$1\r\na\r\n$"), (0, 0));
+    assert_eq!(extent(b"*2\r\n$1\r\na\r\n$82\r\nb"), (100, 100));
+    assert_eq!(extent(b"*6\r\n$1\r\na\r\n$82\r\nb"), (100, 300));
+}
+
+#[test]
 fn a_header_alone_allocates_nothing() {
     let mut parser = RequestParser::default();
     assert_eq!(parser.parse(b"*1048576\r\n"), Ok(Parsed::Incomplete));

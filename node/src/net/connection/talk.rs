@@ -14,6 +14,7 @@ use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::client::{BUFFERS_KEPT, Rest};
 use crate::net::clients::Flag;
+use crate::net::intake::Turn;
 use crate::net::large::write_all;
 
 /// A buffer that has grown beyond this is given back when it is empty.
@@ -54,9 +55,13 @@ impl Connection {
             stats.add_own(Counter::BytesOut, self.output.len() as u64);
             self.place.client.set_buffers(self.input.len(), self.output.len());
             if self.output.is_flat() {
-                write_all(&mut self.socket, &self.place.client, self.output.copied()).await?;
+                let bytes = self.output.copied();
+                let taken = if bytes.len() <= KEPT_BUFFER_BYTES { self.socket.offer(bytes)? } else { 0 };
+                if taken < bytes.len() {
+                    Box::pin(write_all(&mut self.socket, &self.place.client, &bytes[taken..])).await?;
+                }
             } else {
-                self.write_pieces().await?;
+                Box::pin(self.write_pieces()).await?;
             }
             self.place.client.set_buffers(self.input.len(), 0);
             self.output.clear();
@@ -78,14 +83,23 @@ impl Connection {
         if self.was_overtaken() {
             return Ok(false);
         }
+        if self.needs_turn() {
+            Box::pin(self.begin_turn()).await;
+        }
         loop {
             if self.place.client.has_messages() {
-                self.write_messages().await?;
+                // It may never read them.
+                self.turn.iter_mut().for_each(Turn::give_way);
+                Box::pin(self.write_messages()).await?;
             }
             if self.place.client.is_killed() {
                 return Ok(false);
             }
-            let heard = self.listen().await?;
+            let heard = if self.turn.is_some() {
+                Box::pin(self.listen_in_turn()).await?
+            } else {
+                self.listen().await?
+            };
             if self.place.client.is_killed() {
                 return Ok(false);
             }
@@ -107,6 +121,41 @@ impl Connection {
                 Heard::Wake if self.is_silent_for_too_long() => return Ok(false),
                 Heard::Wake => {}
             }
+        }
+    }
+
+    /// Is a long request under way that has to stand in line? Who has not logged in gets no place there.
+    fn needs_turn(&self) -> bool {
+        self.parser.extent().0 > KEPT_BUFFER_BYTES
+            && self.turn.is_none()
+            && self.node.live.maxmemory() > 0
+            && self.session.authenticated
+    }
+
+    /// Waits until the rest of that request may be read, or something else is to be done.
+    async fn begin_turn(&mut self) {
+        let ((_, bytes), limit) = (self.parser.extent(), self.node.live.maxmemory());
+        self.place.client.set_buffers(self.input.len(), 0);
+        tokio::select! {
+            biased;
+            turn = self.node.clients.intake.turn(bytes, limit) => self.turn = Some(turn),
+            () = self.place.client.needed() => {}
+        }
+    }
+
+    /// As [`Self::listen`], while others may wait for it.
+    async fn listen_in_turn(&mut self) -> io::Result<Heard> {
+        let mut turn = self.turn.take().expect("only who has one listens in it");
+        let heard = turn.wait_for(self.listen()).await;
+        self.turn = Some(turn);
+        heard
+    }
+
+    /// A request has left the input. If it had a turn, its room is for the next one, of whichever client.
+    #[inline]
+    pub(super) fn end_turn(&mut self) {
+        if self.turn.take().is_some() {
+            self.input = BytesMut::from(&self.input[..]);
         }
     }
 

@@ -1,0 +1,138 @@
+//! Long requests are read a few at a time, in the order in which they began.
+//!
+//! For: a node with a memory limit and many writers. If all were read at once, each would hold most of a value, and none
+//! could run. What waits for its turn stays with TCP, which slows its sender down.
+//! Not here: reading (`connection`, `large`), clients that hold too much all the same (`hoard`).
+//!
+//! A client that sends slowly loses its turn. A line that stands still, or in which most turns are lost, is given up. In
+//! both cases requests are read beside the budget.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// The part of the memory limit that requests may take whose turn it is.
+const LIMIT_PART: u64 = 32;
+/// That budget is handed out in so many equal shares, so that it follows a limit that changes.
+const SHARES: u64 = 1 << 16;
+/// So many requests have their turn at once, however long they are.
+const TURNS_MIN: u64 = 2;
+/// So long after its turn began a client may still be waited for.
+const SENDING: Duration = Duration::from_millis(50);
+/// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The line of a node.
+#[derive(Debug)]
+pub struct Intake {
+    shares: Arc<Semaphore>,
+    /// Turns that were kept to their end, less those that were lost.
+    progress: Arc<AtomicI64>,
+}
+
+/// The right to read and run one request. Dropping it lets the next ones in.
+pub(super) struct Turn {
+    /// `None`: it is read beside the budget.
+    shares: Option<OwnedSemaphorePermit>,
+    sent_by: Instant,
+    progress: Arc<AtomicI64>,
+}
+
+impl Default for Intake {
+    fn default() -> Self {
+        Self { shares: Arc::new(Semaphore::new(SHARES as usize)), progress: Arc::default() }
+    }
+}
+
+impl Intake {
+    /// Waits until a request of so many bytes may be read, under a memory limit of so many. Safe to drop.
+    pub(super) async fn turn(&self, bytes: usize, limit: u64) -> Turn {
+        let wanted = (bytes as u64).saturating_mul(LIMIT_PART * SHARES).div_ceil(limit.max(1));
+        let mut asked =
+            pin!(Arc::clone(&self.shares).acquire_many_owned(wanted.min(SHARES / TURNS_MIN) as u32));
+        let shares = loop {
+            let before = self.progress.load(Relaxed);
+            match timeout(PATIENCE, &mut asked).await {
+                Ok(shares) => break shares.ok(),
+                Err(_) if self.progress.load(Relaxed) <= before => break None,
+                Err(_) => {}
+            }
+        };
+        Turn { shares, sent_by: Instant::now() + SENDING, progress: Arc::clone(&self.progress) }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.progress.fetch_add(self.shares.is_some().into(), Relaxed);
+    }
+}
+
+impl Turn {
+    /// Lets the next ones in, and is read beside them.
+    pub fn give_way(&mut self) {
+        self.progress.fetch_sub(self.shares.take().is_some().into(), Relaxed);
+    }
+
+    /// Waits for what the client sends, and gives way if that takes too long.
+    pub async fn wait_for<T>(&mut self, sent: impl Future<Output = T>) -> T {
+        let mut sent = pin!(sent);
+        tokio::select! {
+            biased;
+            outcome = &mut sent => return outcome,
+            () = sleep_until(self.sent_by), if self.shares.is_some() => self.give_way(),
+        }
+        sent.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const LIMIT: u64 = 1024 * LIMIT_PART;
+
+    /// When requests get their turn, ms: each of so many bytes, and sent in so many ms. All run for so long then.
+    async fn begins(requests: impl IntoIterator<Item = (usize, u64)>, running_ms: u64) -> Vec<u128> {
+        let (intake, start) = (Arc::new(Intake::default()), Instant::now());
+        let request = |(bytes, sending_ms)| {
+            let intake = Arc::clone(&intake);
+            tokio::spawn(async move {
+                let mut turn = intake.turn(bytes, LIMIT).await;
+                let began = start.elapsed().as_millis();
+                turn.wait_for(sleep(Duration::from_millis(sending_ms))).await;
+                sleep(Duration::from_millis(running_ms)).await;
+                began
+            })
+        };
+        let mut begins = Vec::new();
+        for task in requests.into_iter().map(request).collect::<Vec<_>>() {
+            begins.push(task.await.expect("it ends"));
+        }
+        begins
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn as_many_as_fit_are_read_and_none_overtakes_however_long_the_line_is() {
+        let requests = [256, 256, 256, 1 << 30, 1, 512, 512, 512].map(|bytes| (bytes, 10));
+        assert_eq!(begins(requests, 790).await, [0, 0, 0, 800, 800, 1600, 1600, 2400]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_senders_hold_nobody_up_for_long_also_with_quick_ones_among_them() {
+        let requests = (1..=400).map(|number| (512, if number % 20 == 0 { 1 } else { 60_000 }));
+        let begins = begins(requests, 0).await;
+        assert_eq!((&begins[..5], begins[399]), (&[0, 0, 50, 50, 100][..], 2000));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nor_do_commands_that_are_stuck() {
+        assert_eq!(begins([(512, 10); 5], 60_000).await, [0, 0, 2000, 2000, 2000]);
+    }
+}

@@ -1,0 +1,56 @@
+//! Many long requests at once, under a memory limit.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use korum_tests::harness::alone;
+use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::resp::encode;
+
+const FLAGS: [&str; 4] = ["--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru"];
+const VALUE_BYTES: usize = 1_000_000;
+
+#[test]
+fn writers_that_together_send_more_than_clients_may_hold_are_all_served() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &FLAGS);
+    for strings in [1, 20] {
+        let value = vec![b'v'; VALUE_BYTES / strings];
+        thread::scope(|scope| {
+            for writer in 0..48 {
+                let (mut client, value) = (cluster.client(0), &value[..]);
+                scope.spawn(move || {
+                    for number in 0..4 {
+                        let names: Vec<_> =
+                            (0..strings).map(|at| format!("{writer}:{number}:{at}")).collect();
+                        let pairs = names.iter().flat_map(|name| [name.as_bytes(), value]);
+                        let words: Vec<_> = [&b"MSET"[..]].into_iter().chain(pairs).collect();
+                        assert!(client.call_bytes(&words).expect("nobody is closed").is_ok());
+                    }
+                });
+            }
+        });
+    }
+}
+
+#[test]
+fn requests_that_stop_halfway_hold_nobody_up_for_long_and_end_later() {
+    let _alone = alone();
+    let (cluster, value) = (Cluster::start_with(1, &FLAGS), vec![b'v'; VALUE_BYTES]);
+    let request = encode(&[b"SET", b"slow", &value]);
+    let (begin, rest) = request.split_at(1000);
+    let mut slow: Vec<_> = (0..400).map(|_| cluster.client(0)).collect();
+    slow.iter_mut().for_each(|client| client.send(begin).expect("the begin"));
+    let mut quick = cluster.client(0);
+    assert_eq!(quick.call("PING").expect("PING").text(), "PONG");
+
+    let began = Instant::now();
+    assert!(quick.call_bytes(&[b"SET", b"quick", &value]).expect("SET").is_ok());
+    // One after the other they would take ten seconds to give way.
+    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+
+    for client in slow.iter_mut().step_by(100) {
+        client.send(rest).expect("the rest");
+        assert!(client.reply().expect("SET").is_ok());
+    }
+}
