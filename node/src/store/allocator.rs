@@ -139,6 +139,7 @@ pub fn share_gaps() {
 /// Has pages that are free given to the system soon, or very soon.
 #[expect(unsafe_code, reason = "no crate has a safe face for it")]
 pub fn purge_soon(is_pressing: bool) {
+    space::keep_less(is_pressing);
     let delay_ms = if is_pressing { PURGE_DELAY_SHORT_MS } else { PURGE_DELAY_MS };
     // SAFETY: it writes a number that the allocator reads when it needs it.
     unsafe { mi_option_set(PURGE_DELAY, delay_ms) }

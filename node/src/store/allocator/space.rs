@@ -37,6 +37,8 @@ static BEGIN: AtomicPtr<u8> = AtomicPtr::new(ptr::null_mut());
 static LENGTH: AtomicUsize = AtomicUsize::new(0);
 static EXTENTS: Mutex<Extents<'static>> = Mutex::new(Extents::new());
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
+/// Free memory that is kept at least, bytes.
+static KEPT_BYTES: AtomicUsize = AtomicUsize::new(KEPT_BYTES_MIN);
 
 fn lock() -> MutexGuard<'static, Extents<'static>> {
     EXTENTS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -121,11 +123,19 @@ pub fn resize(place: *const u8, old: usize, new: usize) -> bool {
     true
 }
 
+/// While memory is short, no more is kept free than its part of what is taken: under a small limit that is far less.
+pub fn keep_less(is_pressing: bool) {
+    KEPT_BYTES.store(if is_pressing { 0 } else { KEPT_BYTES_MIN }, Relaxed);
+    if is_pressing {
+        keep_little(lock());
+    }
+}
+
 /// Gives free memory to the system, if there is much.
 fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
     loop {
         let taken = extents.len() as usize - extents.free();
-        let kept = (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES);
+        let kept = (taken / KEPT_PART).max(KEPT_BYTES.load(Relaxed) / UNIT_BYTES);
         let Some(excess) = extents.used().checked_sub(kept).filter(|excess| *excess > 0) else { return };
         let most = excess.max(GIVEN_BYTES_MIN / UNIT_BYTES) as u32;
         let Some(spare) = extents.spare(most, excess > kept) else { return };
