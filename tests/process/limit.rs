@@ -226,16 +226,21 @@ fn a_small_limit_is_all_for_data_and_keys_that_are_read_stay_and_tell_it() {
 fn a_limit_that_is_lowered_far_refuses_nothing_and_leaves_the_keys_that_are_read() {
     let cluster = Cluster::start_with(1, &["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru"]);
     let client = &mut cluster.client(0);
-    assert!(fill(client, "hot", 100, &[]).is_empty());
     let touch = (0..100).fold("TOUCH".to_owned(), |line, number| format!("{line} hot:{number}"));
     // Keys so short that what finds and remembers them takes half as much again.
-    for first in (0..700_000).step_by(2000) {
+    let write_short = |client: &mut Connection, first: usize| {
         let line =
             (first..first + 2000).fold("MSET".to_owned(), |line, number| line + &format!(" {number:x} 1"));
         assert!(client.call(&line).expect("MSET").is_ok());
+    };
+    (0..400_000).step_by(2000).for_each(|first| write_short(client, first));
+    // Uses are counted from when a node is full.
+    assert!(figure(client, "evicted_keys") > 50_000);
+    assert!(fill(client, "hot", 100, &[]).is_empty());
+    for first in (400_000..700_000).step_by(2000) {
+        write_short(client, first);
         assert_eq!(client.call(&touch).expect("TOUCH").integer(), Some(100));
     }
-    assert!(figure(client, "evicted_keys") > 100_000);
 
     assert!(client.call("CONFIG SET maxmemory 2mb").expect("CONFIG").is_ok());
     wait::until("room is made", Duration::from_secs(10), || {

@@ -58,8 +58,9 @@ struct Search {
     policy: Policy,
     /// Of what part of its data this node is the primary.
     own: f64,
-    /// What has gone of that, bytes.
+    /// What has gone of that, bytes, and when the last of it did.
     freed: u64,
+    freed_at: Tick,
 }
 
 /// Too little may go for what was wanted.
@@ -148,6 +149,7 @@ impl Here {
                     policy,
                     own: node.limit.shares.load().part(node.id()),
                     freed: 0,
+                    freed_at: now,
                 }
             }
         };
@@ -165,7 +167,9 @@ impl Here {
             && work.spent.is_none_or(|spent| now.since(spent.until) >= IN_VAIN);
         let due = if may_wait { search.due(excess.bytes) } else { excess.bytes };
         let freed = work.evictor.evict(node, policy, due);
-        search.freed += freed;
+        if freed > 0 {
+            (search.freed, search.freed_at) = (search.freed + freed, now);
+        }
         work.search = Some(search);
         if freed >= excess.bytes {
             work.spent = work.spent.filter(|spent| !is_too_little(spent.left, excess.bytes));
@@ -175,8 +179,8 @@ impl Here {
         let outlook = work.evictor.outlook();
         if let Some(outlook) = outlook.filter(|outlook| is_too_little(outlook.may_go, due - freed.min(due))) {
             // Others may still make room, or a partition that somebody holds has keys that may go.
-            if may_wait || !outlook.is_whole && now.since(search.since) < PATIENCE {
-                return Pace::Wait;
+            if may_wait || !outlook.is_whole && now.since(search.freed_at) < PATIENCE {
+                return if may_wait || freed == 0 { Pace::Wait } else { Pace::Go };
             }
             let trust = (now.since(search.since) / outlook.rounds * TRUST).clamp(TRUST_MIN, TRUST_MAX);
             work.spent = Some(Spent { policy, left: outlook.may_go, until: now + trust });
