@@ -482,18 +482,18 @@ fn writes_go_on_when_much_is_too_much_at_once() {
 
 #[test]
 fn what_cannot_find_room_is_refused_soon_though_others_do() {
-    // So high that the node counts in full, and all by which it is raised is room.
-    let cluster = Cluster::start_with(1, &["--maxmemory", "80mb", "--maxmemory-policy", "volatile-lru"]);
+    let cluster = Cluster::start(1);
     let mut client = cluster.client(0);
+    // With so little data no loss of the allocator is learned, which would take the room of the others in time.
+    let limit = limit_for(&mut client, 24 << 20);
+    let config = format!("CONFIG SET maxmemory {limit} maxmemory-policy volatile-lru");
+    assert!(client.call(&config).expect("CONFIG").is_ok());
     let mut set = |name: &str, bytes: usize| {
         let began = Instant::now();
         let reply = client.call_bytes(&[b"SET", name.as_bytes(), &vec![b'v'; bytes]]).expect("SET");
         (reply.error().map(str::to_owned), began.elapsed())
     };
-    let refused = (0..30).find(|number| set(&format!("lasting:{number}"), 3_000_000).0.is_some());
-    assert!(refused.is_some());
-    // What lasts may pass the limit a little: so much that the others find room.
-    assert!(cluster.client(0).call("CONFIG SET maxmemory 84mb").expect("CONFIG").is_ok());
+    (0..7).for_each(|number| assert_eq!(set(&format!("lasting:{number}"), 3_000_000).0, None));
     while_others_write(&cluster, &["EX", "1000"], || {
         for _ in 0..10 {
             let (error, took) = set("another", 12_000_000);
