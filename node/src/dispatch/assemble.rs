@@ -77,7 +77,7 @@ impl Batch {
             let (mine, rest) = tasks.split_at(count);
             tasks = rest;
             let from = to.mark();
-            match repeated(at).filter(|_| command.failure == Some(Failure::Again)) {
+            match (command.failure == Some(Failure::Again)).then(|| repeated(at)).flatten() {
                 Some(reply) => to.append(&reply),
                 None => self.reply_of(at, command, mine, to),
             }

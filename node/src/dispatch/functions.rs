@@ -322,8 +322,8 @@ async fn tell_once(node: &Arc<Node>, others: &[(NodeId, Incarnation)]) -> Vec<(N
     let until = node.clock().now() + TELL_WAIT;
     let mut confirmed = Vec::new();
     for (other, pending) in asked {
-        if let Ok(answers) = pending.wait_until(node.clock(), until).await
-            && matches!(&answers[..], [Answer::Reply(reply)] if reply.copied() == b"+OK\r\n")
+        if let Ok(mut answers) = pending.wait_until(node.clock(), until).await
+            && matches!(answers.next(), Some(Answer::Reply(reply)) if reply.copied() == b"+OK\r\n")
         {
             confirmed.push(other);
         }

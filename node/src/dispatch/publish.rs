@@ -31,7 +31,7 @@ use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::env::Tick;
 use crate::executor::worker_number;
-use crate::net::forward::{Answer, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
+use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
 use crate::net::pubsub::{Message, Topic};
 use crate::node::Node;
 use crate::replication::effect::Effects;
@@ -348,7 +348,7 @@ fn others<'v>(node: &Node, view: &'v View) -> impl Iterator<Item = NodeId> + use
 
 /// Sends requests to all other nodes that are up; the answers of those that gave them in time. What is sent next
 /// stands behind these everywhere.
-async fn tell(node: &Node, requests: &Rope, count: usize, until: Tick) -> Vec<Vec<Answer>> {
+async fn tell(node: &Node, requests: &Rope, count: usize, until: Tick) -> Vec<Answers> {
     let caller = Caller { marks_access: false, ..Caller::plain(Port::Forwarded) };
     let mut open: Vec<NodeId> = others(node, &node.view()).collect();
     let mut gathered = Vec::with_capacity(open.len());

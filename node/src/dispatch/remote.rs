@@ -3,15 +3,17 @@
 //! For: which tasks go to which node, in which frames, and what their answers mean.
 //! Not here: the connection to other nodes (`net::forward`), when that is done (`finish`).
 
+use bytes::BytesMut;
 use korum_protocol::command::Flags;
 use korum_protocol::id::NodeId;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::map::View;
 use korum_protocol::resp::decode::encode_header;
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
+use smallvec::SmallVec;
 
 use super::batch::Batch;
-use super::caller::CALLER_BYTES;
+use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
 use super::parts::{Failure, TaskRequest, TaskState};
 use super::route::Port;
@@ -25,13 +27,27 @@ use crate::node::Node;
 const TASK_BYTES_MAX: usize = 2 * BULK_BYTES_MAX;
 const TOO_MUCH: &[u8] = b"-ERR the replies are too large; ask for less at a time\r\n";
 
-/// Room that a frame of requests has at first, bytes and tasks: more than one is grown into.
+/// Room that a frame of requests has at first, bytes: more is grown into.
 const FIRST_BYTES: usize = 4 << 10;
-const FIRST_TASKS: usize = 32;
+/// Nodes that a batch asks without an allocation for their list.
+const TARGETS: usize = 2;
+
+/// Numbers of tasks; those of a short pipeline take no allocation.
+type Tasks = SmallVec<[usize; 12]>;
+
+/// What is to be sent to one node in one round.
+struct Frame {
+    target: NodeId,
+    caller: Caller,
+    requests: Rope,
+    tasks: Tasks,
+    /// A task did not fit, and none may overtake it.
+    is_full: bool,
+}
 
 /// What was sent to one node in one round.
 pub(super) struct Sent {
-    tasks: Vec<usize>,
+    tasks: Tasks,
     pending: Pending,
 }
 
@@ -39,52 +55,41 @@ impl Batch {
     /// Sends pending tasks to the nodes of their partitions, in one frame for each node: as many as are of the same kind
     /// of caller and fit a frame that is not cut, or one that is longer. The others wait for the next round: the other
     /// node may hand something of this one back, and then they must not overtake it.
-    pub(super) fn send(&mut self, node: &Node, view: &View, input: &[u8]) -> Vec<Sent> {
-        let mut frames: Vec<(NodeId, [u8; CALLER_BYTES], Rope, Vec<usize>)> = Vec::new();
-        let mut full: Vec<NodeId> = Vec::new();
-        for at in 0..self.tasks.len() {
-            let task = &self.tasks[at];
-            let caller = self.commands[task.command].caller;
+    pub(super) fn send(&mut self, node: &Node, view: &View, input: &[u8]) -> SmallVec<[Sent; TARGETS]> {
+        let mut frames = SmallVec::<[Frame; TARGETS]>::new();
+        for (at, task) in self.tasks.iter().enumerate() {
+            let caller = &self.commands[task.command].caller;
             let target = view.row(task.partition).primary.filter(|&primary| primary != node.id());
             let (TaskState::Pending, Port::Client, Some(target)) = (&task.state, caller.port, target) else {
                 continue;
             };
-            if full.contains(&target) {
-                continue;
-            }
-            let room = FRAME_BYTES - REQUEST_HEADER_BYTES;
             let size = self.request_bytes(at);
-            let frame = match frames.iter().position(|frame| frame.0 == target) {
-                Some(frame)
-                    if frames[frame].1 == caller.to_bytes() && frames[frame].2.len() + size <= room =>
-                {
-                    &mut frames[frame]
-                }
-                Some(_) => {
-                    full.push(target);
-                    continue;
+            let frame = match frames.iter_mut().find(|frame| frame.target == target) {
+                Some(frame) => {
+                    frame.is_full |= frame.caller != *caller
+                        || REQUEST_HEADER_BYTES + frame.requests.len() + size > FRAME_BYTES;
+                    frame
                 }
                 None => {
                     // Room for as many like it as there may be.
-                    let (like_it, mut requests) = (self.tasks.len() - at, Rope::new());
-                    requests.copied_mut().reserve((size * like_it).min(FIRST_BYTES));
-                    let tasks = Vec::with_capacity(like_it.min(FIRST_TASKS));
-                    frames.push_mut((target, caller.to_bytes(), requests, tasks))
+                    let room = (size * (self.tasks.len() - at)).min(FIRST_BYTES);
+                    let (requests, tasks) = (BytesMut::with_capacity(room).into(), Tasks::new());
+                    frames.push(Frame { target, caller: *caller, requests, tasks, is_full: false });
+                    frames.last_mut().expect("it was just added")
                 }
             };
-            self.encode_task(at, input, &mut frame.2);
-            frame.3.push(at);
-        }
-        let mut sent = Vec::with_capacity(frames.len());
-        for (target, caller, requests, tasks) in frames {
-            for &at in &tasks {
-                self.tasks[at].state = TaskState::Sent;
+            if !frame.is_full {
+                self.encode_task(at, input, &mut frame.requests);
+                frame.tasks.push(at);
             }
-            node.stats.of(worker_number()).add(Counter::Forwarded, tasks.len() as u64);
-            let pending = node.forwards().send(target, caller, requests, tasks.len());
-            sent.push(Sent { tasks, pending });
         }
-        sent
+        let send = |Frame { target, caller, requests, tasks, .. }| {
+            tasks.iter().for_each(|&at| self.tasks[at].state = TaskState::Sent);
+            node.stats.of(worker_number()).add(Counter::Forwarded, tasks.len() as u64);
+            let pending = node.forwards().send(target, caller.to_bytes(), requests, tasks.len());
+            Sent { tasks, pending }
+        };
+        frames.into_iter().map(send).collect()
     }
 
     /// Bytes of a task's request, or a few more.
@@ -124,7 +129,7 @@ impl Batch {
     /// Takes the answers of one round. True if any command was executed.
     pub(super) async fn receive(&mut self, node: &Node, round: Sent, deadline: Tick) -> bool {
         let mut answers = match round.pending.wait_until(node.clock(), deadline + LOOK_AGAIN).await {
-            Ok(answers) => answers.into_iter(),
+            Ok(answers) => answers,
             Err(error) => {
                 for &at in &round.tasks {
                     let is_repeatable = self.tasks[at].spec.flags.contains(Flags::READONLY);

@@ -95,7 +95,8 @@ impl Batch {
 
     /// The run that executed the batch may serve at this moment.
     fn is_leased(&self, node: &Node) -> bool {
-        self.is_leased_at(node, node.clock().now())
+        // Without operations the clock is not asked.
+        self.operations.is_empty() || self.is_leased_at(node, node.clock().now())
     }
 
     fn is_leased_at(&self, node: &Node, now: Tick) -> bool {

@@ -199,23 +199,31 @@ impl Connection {
     fn answer_short(&mut self, done_at: Tick) -> bool {
         let is_done = self.batch.is_short() && self.batch.is_settled(&self.node, done_at);
         if is_done {
-            self.batch.count_looks(&self.node);
-            self.session.written.extend(self.batch.written_async());
-            std::mem::swap(&mut self.output, self.batch.plain_mut());
-            self.pace(self.batch.len());
+            self.note_batch();
+            self.take_plain_replies();
         }
         is_done
+    }
+
+    /// Keeps what is to be known of a batch that is settled.
+    fn note_batch(&mut self) {
+        self.batch.count_looks(&self.node);
+        self.session.written.extend(self.batch.written_async());
+    }
+
+    fn take_plain_replies(&mut self) {
+        std::mem::swap(&mut self.output, self.batch.plain_mut());
+        self.pace();
     }
 
     /// Waits for what the batch depends on, whose requests are in `input`, and moves its replies to the output
     /// buffer. `done_at`: a look at the clock after the last of it was executed.
     pub(super) async fn answer_batch(&mut self, input: &[u8], done_at: Tick) {
-        let stats = self.node.stats.of(worker_number());
         let mut deadline = done_at + self.node.config().limits.patience(input.len());
         let is_settled = self.batch.is_settled(&self.node, done_at);
         if !is_settled || self.batch.has_tasks() || self.batch.has_published() {
             deadline = self.batch.finish(&self.node, input, deadline).await;
-            let client = &self.place.client;
+            let (client, stats) = (&self.place.client, self.node.stats.of(worker_number()));
             let whose = || (client.address.to_string(), client.name());
             note_late(&self.node, &self.batch, input, whose, |id, took| {
                 stats.commands.called(id, 1);
@@ -224,17 +232,14 @@ impl Connection {
                 }
             });
         }
-        self.batch.count_looks(&self.node);
-        self.session.written.extend(self.batch.written_async());
-        let batch_len = self.batch.len().max(1);
+        self.note_batch();
+        let stats = self.node.stats.of(worker_number());
         if self.batch.is_plain() {
             for (command, reply) in self.batch.plain_errors() {
                 stats.add_error_reply(reply);
                 self.batch.count_error(command, &stats.commands);
             }
-            std::mem::swap(&mut self.output, self.batch.plain_mut());
-            self.pace(batch_len);
-            return;
+            return self.take_plain_replies();
         }
         let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
         self.batch.assemble_telling(
@@ -245,12 +250,12 @@ impl Connection {
                 self.batch.count_error(command, &stats.commands);
             },
         );
-        self.pace(batch_len);
+        self.pace();
     }
 
     /// How many commands the next batch may have: twice as many as the last, unless their replies were large.
-    fn pace(&mut self, commands: usize) {
-        let bytes_each = (self.output.len() / commands).max(1);
+    fn pace(&mut self) {
+        let bytes_each = (self.output.len() / self.batch.len().max(1)).max(1);
         let fitting = BATCH_OUTPUT_BYTES / bytes_each;
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
     }

@@ -2,14 +2,14 @@
 //!
 //! For: one ordered connection to each peer, on which the batches of all client connections travel.
 //! Not here: what is forwarded and why (`dispatch`).
-//! Next: `serve` is the other end.
+//! Next: `serve` is the other end, `answers` what comes back.
 //!
 //! ```text
-//! request  id u64 | caller 10 | requests, as RESP           (any number, one after the other)
+//! request  id u64 | caller 18 | requests, as RESP           (any number, one after the other)
 //! reply    id u64 | first u32 | (status u8 | length u32 | reply)*     (for each request from the first on; in
 //!                                                                     several frames when it is much)
 //! told     requests, as RESP                 (that nobody answers)
-//! waiting  id u64 | caller 10 | client u64 | number u64 | resumed u8 | one request, as RESP
+//! waiting  id u64 | caller 18 | client u64 | number u64 | resumed u8 | one request, as RESP
 //!                                          (of a command that waits; its reply comes when there is one)
 //! cancel   id u64                          (of a command that waits: it shall not; its reply comes, or a null)
 //! goodbye  (nothing)                        (the last frame of a node that leaves: what it has not answered by
@@ -18,32 +18,36 @@
 //! A frame that is longer than a piece is cut, and small ones pass it; so the frames of one batch may arrive in any
 //! order, and a batch whose order matters waits for the answers of what must come first.
 
+mod answers;
 mod serve;
 mod waiting;
 
 use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use ahash::HashMap;
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::peer::piece::{PIECE_BYTES, STREAMS_MAX};
-use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
+use korum_protocol::rope::Rope;
 use rand::RngExt;
 use smallvec::SmallVec;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 
 use super::peer::{Backoff, Cutter, FrameReader, FrameWriter, PeerConnection, Purpose, dial};
 use crate::config::transfer_time;
 use crate::dispatch::caller::CALLER_BYTES;
-use crate::dispatch::{Batch, publish, track};
+use crate::dispatch::{publish, track};
 use crate::env::random::random;
 use crate::env::{Clock, Tick};
 use crate::node::Node;
 
+pub use answers::{Answer, Answers};
 pub use serve::serve;
 pub use waiting::WaitingCall;
 
@@ -63,27 +67,12 @@ const CANCEL: u8 = 6;
 const OUTBOX_BYTES_MAX: usize = 64 << 20;
 /// Bytes of a frame of requests or replies, unless it carries a single longer one: it is not cut.
 pub const FRAME_BYTES: usize = PIECE_BYTES;
-/// Bytes at the front of a long reply that are kept apart from it: more than its headers have.
-const REPLY_HEAD_BYTES: usize = 64;
 /// Bytes before the requests of a frame.
 pub const REQUEST_HEADER_BYTES: usize = 8 + CALLER_BYTES;
-/// Answers of a frame for which there is room at once: those of a short pipeline.
-const ANSWERS_AT_ONCE: usize = 16;
 /// Longest time between two pieces of an answer that is under way.
 const BETWEEN_PIECES: Duration = Duration::from_secs(1);
 /// How long the answers of a node that is down in the map are waited for, after its connection is given up.
 const LAST_WORDS: Duration = Duration::from_millis(100);
-
-/// What the other node says to one request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
-    /// Its reply.
-    Reply(Rope),
-    /// It did nothing: it is not the primary, or cannot serve now.
-    NotExecuted,
-    /// It cannot say whether the write is kept.
-    Unknown,
-}
 
 /// Why there are no answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,11 +83,11 @@ pub enum ForwardError {
     Unknown,
 }
 
-type Answers = Result<Vec<Answer>, ForwardError>;
+type Outcome = Result<Answers, ForwardError>;
 
 /// A batch on its way.
 pub struct Pending {
-    receiver: Option<oneshot::Receiver<Answers>>,
+    receiver: Option<oneshot::Receiver<Outcome>>,
     /// How many pieces of long answers, of this batch or another, have come from there.
     pieces: Arc<AtomicU64>,
 }
@@ -109,8 +98,13 @@ impl Pending {
     ///
     /// # Errors
     /// When there will be none, or none have come.
-    pub async fn wait_until(self, clock: &Clock, deadline: Tick) -> Answers {
+    pub async fn wait_until(self, clock: &Clock, deadline: Tick) -> Outcome {
         let Some(mut receiver) = self.receiver else { return Err(ForwardError::NotSent) };
+        match receiver.try_recv() {
+            Ok(outcome) => return outcome,
+            Err(TryRecvError::Closed) => return Err(ForwardError::Unknown),
+            Err(TryRecvError::Empty) => {}
+        }
         let latest = deadline + transfer_time(BULK_BYTES_MAX);
         let mut left = deadline.since(clock.now());
         loop {
@@ -138,7 +132,7 @@ struct Waiting {
     count: usize,
     /// What has come, if not all came at once.
     answers: Vec<Option<Answer>>,
-    sender: oneshot::Sender<Answers>,
+    sender: oneshot::Sender<Outcome>,
 }
 
 /// One connection to one peer.
@@ -189,8 +183,9 @@ struct State {
 impl State {
     /// Takes answers to the requests of a batch from `first` on, and hands all of them on once none is missing. Those of a
     /// batch whose deadline has passed are heard by nobody.
-    fn take(&mut self, id: u64, first: usize, mut answers: Vec<Answer>) -> Result<(), &'static str> {
-        let Some(waiting) = self.waiting.get_mut(&id) else { return Ok(()) };
+    fn take(&mut self, id: u64, first: usize, mut answers: Answers) -> Result<(), &'static str> {
+        let Entry::Occupied(mut entry) = self.waiting.entry(id) else { return Ok(()) };
+        let waiting = entry.get_mut();
         let until = first.checked_add(answers.len()).filter(|&until| until <= waiting.count);
         let until = until.ok_or("more replies than requests")?;
         if answers.len() < waiting.count {
@@ -203,9 +198,7 @@ impl State {
             }
             answers = std::mem::take(&mut waiting.answers).into_iter().flatten().collect();
         }
-        if let Some(done) = self.waiting.remove(&id) {
-            let _ = done.sender.send(Ok(answers));
-        }
+        let _ = entry.remove().sender.send(Ok(answers));
         Ok(())
     }
 }
@@ -235,7 +228,7 @@ impl Channel {
     }
 
     /// Appends a frame whose `count` answers are waited for; `None` if the connection takes no more.
-    fn append(&self, frame: Unsent, count: usize) -> Option<oneshot::Receiver<Answers>> {
+    fn append(&self, frame: Unsent, count: usize) -> Option<oneshot::Receiver<Outcome>> {
         let (sender, receiver) = oneshot::channel();
         {
             let mut state = self.state();
@@ -461,86 +454,9 @@ async fn read_replies(channel: &Channel, reader: &mut FrameReader) -> Result<(),
         let mut body = frame.body;
         let id = body.try_get_u64().map_err(|error| error.to_string())?;
         let first = body.try_get_u32().map_err(|error| error.to_string())? as usize;
-        let answers = decode_answers(body).ok_or("malformed replies")?;
+        let answers = Answers::decode(body).ok_or("malformed replies")?;
         let mut state = channel.state();
         state.take(id, first, answers)?;
     }
     Ok(())
-}
-
-fn decode_answers(mut body: Bytes) -> Option<Vec<Answer>> {
-    let mut answers = Vec::with_capacity(ANSWERS_AT_ONCE);
-    // Short ones are copied together, and share what that takes.
-    let mut copy = if body.len() < HELD_BYTES_MIN { BytesMut::from(&body[..]) } else { BytesMut::new() };
-    while body.has_remaining() {
-        let status = body.try_get_u8().ok()?;
-        let length = body.try_get_u32().ok()? as usize;
-        if body.len() < length {
-            return None;
-        }
-        let reply = if copy.is_empty() {
-            let mut bytes = body.split_to(length);
-            // Its head is copied, so that it can be looked at.
-            let mut reply = Rope::from(&bytes.split_to(length.min(REPLY_HEAD_BYTES))[..]);
-            reply.push(bytes);
-            reply
-        } else {
-            body.advance(length);
-            copy.advance(1 + 4);
-            copy.split_to(length).into()
-        };
-        answers.push(match status {
-            0 => Answer::Reply(reply),
-            1 => Answer::NotExecuted,
-            2 => Answer::Unknown,
-            _ => return None,
-        });
-    }
-    Some(answers)
-}
-
-/// The bodies of the frames that carry the answers of a batch.
-fn encode_batch(id: u64, batch: &Batch) -> Vec<Rope> {
-    let Some(replies) = batch.flat_replies().filter(|_| batch.reply_bytes() < HELD_BYTES_MIN) else {
-        return encode_answers(id, &batch.answers());
-    };
-    let mut out = BytesMut::with_capacity(12 + 5 * batch.len() + batch.reply_bytes());
-    out.put_u64(id);
-    out.put_u32(0);
-    for reply in replies {
-        out.put_u8(0);
-        out.put_u32(reply.len() as u32);
-        out.put_slice(reply);
-    }
-    vec![out.into()]
-}
-
-/// The bodies of the frames that carry these answers: each of at most [`FRAME_BYTES`], or of one reply.
-fn encode_answers(id: u64, answers: &[Answer]) -> Vec<Rope> {
-    let begin = |first: usize| {
-        let mut out = Rope::new();
-        out.copied_mut().put_u64(id);
-        out.copied_mut().put_u32(first as u32);
-        out
-    };
-    let mut bodies = Vec::with_capacity(1);
-    let mut out = begin(0);
-    let empty = Rope::new();
-    let mut is_fresh = true;
-    for (at, answer) in answers.iter().enumerate() {
-        let (status, reply): (u8, &Rope) = match answer {
-            Answer::Reply(reply) => (0, reply),
-            Answer::NotExecuted => (1, &empty),
-            Answer::Unknown => (2, &empty),
-        };
-        if !is_fresh && out.len() + reply.len() + 5 > FRAME_BYTES {
-            bodies.push(std::mem::replace(&mut out, begin(at)));
-        }
-        is_fresh = false;
-        out.copied_mut().put_u8(status);
-        out.copied_mut().put_u32(u32::try_from(reply.len()).expect("replies are under 4 GiB"));
-        out.append(reply);
-    }
-    bodies.push(out);
-    bodies
 }

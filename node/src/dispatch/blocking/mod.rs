@@ -354,7 +354,7 @@ impl Blocking<'_> {
                 (answers.unwrap_or(Err(ForwardError::Unknown)), Some(over))
             }
         };
-        let answer = answers.map(|answers| answers.into_iter().next());
+        let answer = answers.map(|mut answers| answers.next());
         match (answer, over) {
             // It waited there, and was not served.
             (Ok(Some(Answer::Reply(reply))), Some(over)) if park::is_nothing(reply.copied()) => {

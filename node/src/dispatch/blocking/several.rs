@@ -319,7 +319,7 @@ impl Blocking<'_> {
             Asked::There(pending) => pending,
         };
         let answers = pending.wait_until(self.node.clock(), deadline).await;
-        match answers.map(|answers| answers.into_iter().next()) {
+        match answers.map(|mut answers| answers.next()) {
             Ok(Some(Answer::Reply(reply))) => {
                 if is_write && !self.caller.is_strong {
                     self.written.push(self.node.view().partition_of_slot(slot));
@@ -379,7 +379,7 @@ async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut B
         // Nobody asks whether it was served: it takes nothing.
         let token = Token { node: node.id().0, client: 0, number: 0 };
         let mut waiting = node.forwards().send_waiting(target, caller.to_bytes(), token, false, request);
-        return match waiting.wait().await.ok()?.into_iter().next()? {
+        return match waiting.wait().await.ok()?.next()? {
             Answer::Reply(reply) => Some(reply),
             Answer::NotExecuted | Answer::Unknown => None,
         };

@@ -15,8 +15,9 @@ use korum_protocol::rope::Rope;
 use super::super::ahead::short_requests;
 use super::super::measure::{Measure, note_late};
 use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError};
+use super::answers::encode_batch;
 use super::waiting::Parkings;
-use super::{CANCEL, GOODBYE, REPLIES, TOLD, WAITING, encode_batch, write_or_add, write_piece};
+use super::{CANCEL, GOODBYE, REPLIES, TOLD, WAITING, write_or_add, write_piece};
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
@@ -48,12 +49,15 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
         let mut spare: Option<Batch> = None;
         let parkings = Parkings::new(&node, peer_node, &replies);
         loop {
-            let frame = tokio::select! {
-                biased;
-                _ = departure.wait_for(|&departs| departs) => break,
-                frame = reader.read() => frame.map_err(|error| error.to_string())?,
+            let frame = match reader.buffered() {
+                Ok(None) => tokio::select! {
+                    biased;
+                    _ = departure.wait_for(|&departs| departs) => break,
+                    frame = reader.read() => frame,
+                },
+                come => come,
             };
-            let Some(frame) = frame else { break };
+            let Some(frame) = frame.map_err(|error| error.to_string())? else { break };
             match frame.kind {
                 WAITING => {
                     parkings.begin(frame.body)?;

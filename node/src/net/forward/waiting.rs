@@ -12,9 +12,8 @@ use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{
-    Answer, Answers, CANCEL, Channel, ForwardError, Forwards, Head, Unsent, WAITING, encode_answers,
-};
+use super::answers::encode_answers;
+use super::{Answer, CANCEL, Channel, ForwardError, Forwards, Head, Outcome, Unsent, WAITING};
 use crate::dispatch::blocking::park::Parked;
 use crate::dispatch::blocking::{Attempt, attempt, unpark};
 use crate::dispatch::caller::CALLER_BYTES;
@@ -27,7 +26,7 @@ use crate::store::waiting::Ticket;
 /// A command that waits at another node; dropping it cancels it.
 pub struct WaitingCall {
     sent: Option<(Arc<Channel>, u64)>,
-    receiver: Option<oneshot::Receiver<Answers>>,
+    receiver: Option<oneshot::Receiver<Outcome>>,
 }
 
 impl Forwards {
@@ -60,7 +59,7 @@ impl WaitingCall {
     ///
     /// # Errors
     /// When there will be none.
-    pub async fn wait(&mut self) -> Answers {
+    pub async fn wait(&mut self) -> Outcome {
         let Some(receiver) = &mut self.receiver else { return Err(ForwardError::NotSent) };
         let answers = receiver.await.unwrap_or(Err(ForwardError::Unknown));
         (self.receiver, self.sent) = (None, None);
