@@ -14,16 +14,23 @@ const VALUE_BYTES: usize = 1_000_000;
 fn writers_that_together_send_more_than_clients_may_hold_are_all_served() {
     let _alone = alone();
     let cluster = Cluster::start_with(1, &FLAGS);
-    for strings in [1, 20] {
-        let value = vec![b'v'; VALUE_BYTES / strings];
+    let value = vec![b'v'; VALUE_BYTES];
+    // How long the last request is cannot be told by its first strings.
+    let growing = [40_000, 40_000, 100_000, 300_000, VALUE_BYTES];
+    for lengths in [&[VALUE_BYTES][..], &[VALUE_BYTES / 20; 20], &growing] {
         thread::scope(|scope| {
-            for writer in 0..48 {
+            for writer in 0..64 {
                 let (mut client, value) = (cluster.client(0), &value[..]);
+                // It stands in line behind all others.
+                client.patience(Duration::from_secs(30)).expect("a socket");
                 scope.spawn(move || {
                     for number in 0..4 {
                         let names: Vec<_> =
-                            (0..strings).map(|at| format!("{writer}:{number}:{at}")).collect();
-                        let pairs = names.iter().flat_map(|name| [name.as_bytes(), value]);
+                            (0..lengths.len()).map(|at| format!("{writer}:{number}:{at}")).collect();
+                        let pairs = names
+                            .iter()
+                            .zip(lengths)
+                            .flat_map(|(name, &length)| [name.as_bytes(), &value[..length]]);
                         let words: Vec<_> = [&b"MSET"[..]].into_iter().chain(pairs).collect();
                         assert!(client.call_bytes(&words).expect("nobody is closed").is_ok());
                     }

@@ -233,14 +233,12 @@ fn a_limit_that_is_lowered_far_refuses_nothing_and_leaves_the_keys_that_are_read
             (first..first + 2000).fold("MSET".to_owned(), |line, number| line + &format!(" {number:x} 1"));
         assert!(client.call(&line).expect("MSET").is_ok());
     };
-    (0..400_000).step_by(2000).for_each(|first| write_short(client, first));
-    // Uses are counted from when a node is full.
-    assert!(figure(client, "evicted_keys") > 50_000);
     assert!(fill(client, "hot", 100, &[]).is_empty());
-    for first in (400_000..700_000).step_by(2000) {
+    for first in (0..700_000).step_by(2000) {
         write_short(client, first);
-        assert_eq!(client.call(&touch).expect("TOUCH").integer(), Some(100));
+        assert_eq!(client.call(&touch).expect("TOUCH").integer(), Some(100), "after {first}");
     }
+    assert!(figure(client, "evicted_keys") > 300_000);
 
     assert!(client.call("CONFIG SET maxmemory 2mb").expect("CONFIG").is_ok());
     wait::until("room is made", Duration::from_secs(10), || {
@@ -430,6 +428,40 @@ fn what_was_refused_finds_room_once_a_key_has_a_deadline() {
     assert_eq!(cluster.client(0).call("EXPIRE large:0 1000").expect("EXPIRE").integer(), Some(1));
     wait::until("the key with a deadline goes", Duration::from_secs(5), || set("another"));
     assert_eq!(cluster.client(0).call("EXISTS large:0").expect("EXISTS").integer(), Some(0));
+}
+
+#[test]
+fn a_partition_that_was_emptied_under_the_hand_does_not_delay_a_refusal() {
+    let cluster = Cluster::start_with(1, &["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru"]);
+    let client = &mut cluster.client(0);
+    assert_eq!(fill(client, "{one}", 12_000, &[]), []);
+    assert!(client.call("FLUSHALL SYNC").expect("FLUSHALL").is_ok());
+    assert!(client.call("CONFIG SET maxmemory-policy volatile-lru").expect("CONFIG").is_ok());
+    assert_eq!(fill(client, "{other}", 6_000, &[]), []);
+    let began = Instant::now();
+    let reply = client.call_bytes(&[b"SET", b"large", &vec![b'v'; 4_000_000]]).expect("SET");
+    assert_eq!(reply.error(), Some(OUT_OF_MEMORY));
+    // For a partition that cannot be seen it waits a second.
+    assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+}
+
+#[test]
+fn with_all_keys_in_one_partition_that_others_use_a_lowered_limit_refuses_nothing() {
+    let flags = ["--maxmemory", "200mb", "--maxmemory-policy", "allkeys-lru", "--threads", "2"];
+    let cluster = Cluster::start_with(1, &flags);
+    let client = &mut cluster.client(0);
+    assert_eq!(fill(client, "{one}", 100_000, &[]), []);
+    assert!(client.call("CONFIG SET maxmemory 8mb").expect("CONFIG").is_ok());
+    thread::scope(|scope| {
+        for writer in 0..4 {
+            let mut client = cluster.client(0);
+            scope.spawn(move || assert_eq!(fill(&mut client, &format!("{{one}}{writer}"), 5_000, &[]), []));
+        }
+    });
+    wait::until("room is made", Duration::from_secs(10), || {
+        let used = figure(client, "used_memory");
+        if used < 9 << 20 { Ok(()) } else { Err(format!("{used} bytes are used")) }
+    });
 }
 
 /// A full node of keys that may all go, and its client.

@@ -4,6 +4,7 @@
 //! could run. What waits for its turn stays with TCP, which slows its sender down.
 //! Not here: reading (`connection`, `large`), clients that hold too much all the same (`hoard`).
 //!
+//! The length of a request is guessed by its first strings. Of those that turn out far longer, two are read on at a time.
 //! A client that sends slowly loses its turn. A line that stands still, or in which most turns are lost, is given up. In
 //! both cases requests are read beside the budget.
 
@@ -16,11 +17,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The part of the memory limit that requests may take whose turn it is.
-const LIMIT_PART: u64 = 32;
+const LIMIT_PART: u64 = 64;
 /// That budget is handed out in so many equal shares, so that it follows a limit that changes.
 const SHARES: u64 = 1 << 16;
 /// So many requests have their turn at once, however long they are.
 const TURNS_MIN: u64 = 2;
+/// A request may turn out so many times as long as was guessed, without an extension.
+const GUESS_SLACK: usize = 2;
 /// So long after its turn began a client may still be waited for.
 const SENDING: Duration = Duration::from_millis(50);
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
@@ -30,21 +33,26 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Intake {
     shares: Arc<Semaphore>,
+    /// For requests that are far longer than was guessed.
+    extensions: Arc<Semaphore>,
     /// Turns that were kept to their end, less those that were lost.
     progress: Arc<AtomicI64>,
 }
 
 /// The right to read and run one request. Dropping it lets the next ones in.
 pub(super) struct Turn {
-    /// `None`: it is read beside the budget.
-    shares: Option<OwnedSemaphorePermit>,
+    /// With its extension, if it has one. Empty: it is read beside the budget.
+    shares: Vec<OwnedSemaphorePermit>,
+    /// Bytes of the request for which they were given; `None` if they are for any length.
+    guess: Option<usize>,
     sent_by: Instant,
     progress: Arc<AtomicI64>,
 }
 
 impl Default for Intake {
     fn default() -> Self {
-        Self { shares: Arc::new(Semaphore::new(SHARES as usize)), progress: Arc::default() }
+        let line = |permits: u64| Arc::new(Semaphore::new(permits as usize));
+        Self { shares: line(SHARES), extensions: line(TURNS_MIN), progress: Arc::default() }
     }
 }
 
@@ -52,30 +60,55 @@ impl Intake {
     /// Waits until a request of so many bytes may be read, under a memory limit of so many. Safe to drop.
     pub(super) async fn turn(&self, bytes: usize, limit: u64) -> Turn {
         let wanted = (bytes as u64).saturating_mul(LIMIT_PART * SHARES).div_ceil(limit.max(1));
-        let mut asked =
-            pin!(Arc::clone(&self.shares).acquire_many_owned(wanted.min(SHARES / TURNS_MIN) as u32));
-        let shares = loop {
+        let shares = self.wait_in(&self.shares, wanted.min(SHARES / TURNS_MIN)).await;
+        Turn {
+            guess: (wanted < SHARES / TURNS_MIN).then_some(bytes),
+            shares: shares.into_iter().collect(),
+            sent_by: Instant::now() + SENDING,
+            progress: Arc::clone(&self.progress),
+        }
+    }
+
+    /// Waits until a request that has outgrown its turn may be read on, however long it is. It keeps its shares meanwhile,
+    /// so that no more of its kind begin. Safe to drop.
+    pub(super) async fn extend(&self, turn: &mut Turn) {
+        match self.wait_in(&self.extensions, 1).await {
+            Some(extension) => turn.shares.push(extension),
+            None => turn.give_way(),
+        }
+        (turn.guess, turn.sent_by) = (None, Instant::now() + SENDING);
+    }
+
+    /// `None`: the line does not get on.
+    async fn wait_in(&self, line: &Arc<Semaphore>, permits: u64) -> Option<OwnedSemaphorePermit> {
+        let mut asked = pin!(Arc::clone(line).acquire_many_owned(permits as u32));
+        loop {
             let before = self.progress.load(Relaxed);
             match timeout(PATIENCE, &mut asked).await {
-                Ok(shares) => break shares.ok(),
-                Err(_) if self.progress.load(Relaxed) <= before => break None,
+                Ok(given) => return given.ok(),
+                Err(_) if self.progress.load(Relaxed) <= before => return None,
                 Err(_) => {}
             }
-        };
-        Turn { shares, sent_by: Instant::now() + SENDING, progress: Arc::clone(&self.progress) }
+        }
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.progress.fetch_add(self.shares.is_some().into(), Relaxed);
+        self.progress.fetch_add((!self.shares.is_empty()).into(), Relaxed);
     }
 }
 
 impl Turn {
+    /// Has the request, which is known to have so many bytes by now, to wait for an extension?
+    pub fn is_outgrown(&self, known: usize) -> bool {
+        !self.shares.is_empty() && self.guess.is_some_and(|guess| known / GUESS_SLACK > guess)
+    }
+
     /// Lets the next ones in, and is read beside them.
     pub fn give_way(&mut self) {
-        self.progress.fetch_sub(self.shares.take().is_some().into(), Relaxed);
+        self.progress.fetch_sub((!self.shares.is_empty()).into(), Relaxed);
+        self.shares.clear();
     }
 
     /// Waits for what the client sends, and gives way if that takes too long.
@@ -84,7 +117,7 @@ impl Turn {
         tokio::select! {
             biased;
             outcome = &mut sent => return outcome,
-            () = sleep_until(self.sent_by), if self.shares.is_some() => self.give_way(),
+            () = sleep_until(self.sent_by), if !self.shares.is_empty() => self.give_way(),
         }
         sent.await
     }
@@ -129,6 +162,36 @@ mod tests {
         let requests = (1..=400).map(|number| (512, if number % 20 == 0 { 1 } else { 60_000 }));
         let begins = begins(requests, 0).await;
         assert_eq!((&begins[..5], begins[399]), (&[0, 0, 50, 50, 100][..], 2000));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_outgrow_their_turns_go_on_two_at_a_time_and_before_those_that_have_not_begun() {
+        let (intake, start) = (Arc::new(Intake::default()), Instant::now());
+        let tasks = [(); 6].map(|()| {
+            let intake = Arc::clone(&intake);
+            tokio::spawn(async move {
+                let mut turn = intake.turn(256, LIMIT).await;
+                let began = start.elapsed().as_millis();
+                intake.extend(&mut turn).await;
+                assert!(!turn.is_outgrown(usize::MAX));
+                sleep(Duration::from_millis(10)).await;
+                (began, start.elapsed().as_millis())
+            })
+        });
+        let mut times = Vec::new();
+        for task in tasks {
+            times.push(task.await.expect("it ends"));
+        }
+        assert_eq!(times, [(0, 10), (0, 10), (0, 20), (0, 20), (10, 30), (10, 30)]);
+    }
+
+    #[tokio::test]
+    async fn a_turn_is_outgrown_unless_it_is_the_largest_or_lost() {
+        let intake = Intake::default();
+        let (mut small, large) = (intake.turn(100, LIMIT).await, intake.turn(512, LIMIT).await);
+        assert!(!small.is_outgrown(200) && small.is_outgrown(300) && !large.is_outgrown(1 << 30));
+        small.give_way();
+        assert!(!small.is_outgrown(300));
     }
 
     #[tokio::test(start_paused = true)]

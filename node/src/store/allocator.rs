@@ -128,6 +128,13 @@ pub fn tidy() {
     unsafe { mi_collect(false) }
 }
 
+/// The same, and no free page waits for its delay to end: one that has begun is not shortened by [`purge_soon`].
+#[expect(unsafe_code, reason = "no crate has a safe face for it")]
+pub fn tidy_at_once() {
+    // SAFETY: as above.
+    unsafe { mi_collect(true) }
+}
+
 /// Lets any thread fill the gaps that another one leaves. Else `gather` copies into fresh pages, and a fifth more is
 /// resident until it has emptied the old ones.
 #[expect(unsafe_code, reason = "no crate has a safe face for it")]

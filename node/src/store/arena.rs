@@ -50,6 +50,11 @@ impl Arena {
         self.used as usize
     }
 
+    /// Is something still to come that it was made for?
+    pub(super) fn expects_more(&self) -> bool {
+        self.expected > 0
+    }
+
     /// Bytes allocated.
     pub(super) fn heap_bytes(&self) -> usize {
         self.allocated as usize + size_of_val(&*self.more)

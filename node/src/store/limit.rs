@@ -54,7 +54,7 @@ const ROOM_MIN: u64 = 8 << 20;
 const ROUND: Duration = Duration::from_millis(2);
 /// Looks of which the least counts.
 const LOOKS: usize = 30;
-/// With less data nothing is to be learned of the allocator, bytes.
+/// With less data, its loss included, nothing is to be learned of the allocator, bytes.
 const DATA_MIN: u64 = 32 << 20;
 /// What is wasted from which on what is left is moved together, in 1/1024 of the data.
 const WASTE_MIN: u64 = 48;
@@ -176,9 +176,10 @@ impl Limit {
         self.wasteful.notified().await;
     }
 
-    /// Resident memory was looked at, with so much data; `least`: the least losses of the last looks.
+    /// Resident memory was looked at, with so much data; `looks`: the losses of the last looks.
     fn learn(&self, resident: u64, data: u64, looks: &mut VecDeque<u64>) {
-        if data < DATA_MIN {
+        // Not by the data alone: a loss that has pushed it below that would be forgotten, and learned again.
+        if self.with_loss(data) < DATA_MIN {
             looks.clear();
             self.loss.store(0, Relaxed);
             self.waste.store(0, Relaxed);
@@ -323,6 +324,16 @@ mod tests {
         let limit = Limit { base: AtomicU64::new(24 << 20), ..Limit::new(0) };
         let room = |mib: u64| mib - (limit.used(0, mib << 20) >> 20);
         assert_eq!([1, 8, 12, 24, 40, 100].map(room), [1, 8, 9, 12, 16, 76]);
+    }
+
+    #[test]
+    fn a_loss_is_kept_while_it_pushes_data_out_and_forgotten_when_little_is_left() {
+        let (limit, mut looks) = (Limit { base: AtomicU64::new(1), ..Limit::new(0) }, VecDeque::new());
+        let mut loss_at = |data: u64| {
+            (0..LOOKS).for_each(|_| limit.learn(1 + data + data / 8, data, &mut looks));
+            limit.loss.load(Relaxed)
+        };
+        assert_eq!([30, 32, 30, 24].map(|mib| loss_at(mib << 20)), [0, 128, 128, 0]);
     }
 
     #[test]

@@ -28,7 +28,7 @@ use super::wide::WideValues;
 pub(super) const SEGMENT_ENTRIES_MAX: usize = REFERENCES_MAX;
 /// A segment is split before its living entries take more, bytes: with those that are dead it has 64 KiB.
 pub(super) const SEGMENT_BYTES_MAX: usize = 56 << 10;
-/// Two neighbours merge at this sum: far enough from a split that the two do not alternate.
+/// Two neighbours merge at this sum: half of what a segment has at least when it splits, so that the two do not alternate.
 pub(super) const MERGE_ENTRIES_MAX: usize = SEGMENT_ENTRIES_MAX / 4;
 /// The same, of the bytes of their entries.
 pub(super) const MERGE_BYTES_MAX: usize = SEGMENT_BYTES_MAX / 4;
@@ -118,10 +118,25 @@ impl Segment {
         self.index.heap_bytes()
     }
 
-    /// Whether it is to be split before an entry of `more` bytes is written, which is a new one or not.
-    pub(super) fn is_full(&self, more: usize, is_new: bool) -> bool {
-        let has_entries = is_new && self.index.len() >= SEGMENT_ENTRIES_MAX;
-        (has_entries || self.living_bytes() + more > SEGMENT_BYTES_MAX) && self.depth < DEPTH_MAX
+    /// Whether it is to be split before an entry of `more` bytes is written anew.
+    pub(super) fn is_full(&self, more: usize) -> bool {
+        self.living_bytes() + more > SEGMENT_BYTES_MAX && self.depth < DEPTH_MAX
+    }
+
+    /// Whether it is to be split before a new entry of `more` bytes, with this hash, is written.
+    ///
+    /// All segments of a node grow alike, and clients would wait if all split at once. So the hash draws lots, which makes
+    /// every point from half full to full equally likely.
+    pub(super) fn is_ripe(&self, more: usize, hash: u64) -> bool {
+        let (len, bytes) = (self.len(), self.living_bytes());
+        if len < SEGMENT_ENTRIES_MAX / 2 && bytes < SEGMENT_BYTES_MAX / 2 {
+            return false;
+        }
+        let fitting =
+            SEGMENT_ENTRIES_MAX.saturating_sub(len).min(SEGMENT_BYTES_MAX.saturating_sub(bytes) / more);
+        // What room was reserved for comes without a split.
+        let is_drawn = !self.arena.expects_more() && (hash as u32).is_multiple_of(fitting as u32 + 1);
+        (fitting == 0 || is_drawn) && self.depth < DEPTH_MAX
     }
 
     /// The entry that begins at this offset of the arena.
@@ -439,6 +454,7 @@ impl Segment {
 
     /// Splits it by the bit of positions behind `depth - 1` bits.
     pub(super) fn split(mut self, seed: u64, depth: u32) -> [Self; 2] {
+        self.fetch_entries();
         let all: Vec<(usize, HashPosition)> =
             self.living().map(|(place, entry)| (place.start, HashPosition::of(seed, entry.key()))).collect();
         let (mut lens, mut bytes) = ([0; 2], [0; 2]);

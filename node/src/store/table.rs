@@ -6,8 +6,9 @@
 //! ```text
 //! position 0110…  --top `depth` bits-->  directory [0,0,1,2]  -->  segments: 0 (0…), 1 (10…), 2 (11…)
 //! ```
-//! A full segment splits in two by the next bit of the position; the directory doubles when that bit is
-//! one it does not have yet. Two neighbours that became small merge. An empty table holds no allocation.
+//! A segment that is full, or by chance half full or more, splits in two by the next bit of the position; the directory
+//! doubles when that bit is one it does not have yet. Two neighbours that became small merge.
+//! An empty table holds no allocation.
 
 use smallvec::SmallVec;
 
@@ -171,24 +172,24 @@ impl Table {
         result
     }
 
-    /// Splits the segment of `position` until an entry of so many bytes may be written; its index.
-    fn make_room(&mut self, position: HashPosition, bytes: usize, is_new: bool) -> usize {
+    /// Splits the segment of `position` for as long as it `is_due`; its index.
+    fn make_room(&mut self, position: HashPosition, is_due: impl Fn(&Segment) -> bool) -> usize {
         loop {
             let index = self.directory[position.prefix(self.depth)] as usize;
-            if !self.segments[index].is_full(bytes, is_new) {
+            if !is_due(&self.segments[index]) {
                 return index;
             }
             self.split(index, position);
         }
     }
 
-    /// The same, for an entry that is there and is written anew.
+    /// Makes room for an entry that is there and is written anew with so many bytes.
     fn make_room_again(&mut self, position: HashPosition, slot: Slot, bytes: usize) -> Slot {
-        if !self.segments[slot.segment].is_full(bytes, false) {
+        if !self.segments[slot.segment].is_full(bytes) {
             return slot;
         }
         let key: Box<[u8]> = self.get(slot).key().into();
-        self.make_room(position, bytes, false);
+        self.make_room(position, |segment| segment.is_full(bytes));
         self.find(position, &key).expect("a split keeps all entries")
     }
 
@@ -226,7 +227,8 @@ impl Table {
     pub(super) fn insert(&mut self, position: HashPosition, draft: Draft<'_>) {
         debug_assert!(self.find(position, draft.key).is_none());
         self.open();
-        let index = self.make_room(position, draft.packed_len(), true);
+        let bytes = draft.packed_len();
+        let index = self.make_room(position, |segment| segment.is_ripe(bytes, position.table_hash()));
         let seed = self.seed;
         self.on(index, |segment| segment.insert(seed, position.table_hash(), draft));
         self.len += 1;

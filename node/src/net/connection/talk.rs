@@ -126,8 +126,9 @@ impl Connection {
 
     /// Is a long request under way that has to stand in line? Who has not logged in gets no place there.
     fn needs_turn(&self) -> bool {
-        self.parser.extent().0 > KEPT_BUFFER_BYTES
-            && self.turn.is_none()
+        let (known, _) = self.parser.extent();
+        known > KEPT_BUFFER_BYTES
+            && self.turn.as_ref().is_none_or(|turn| turn.is_outgrown(known))
             && self.node.live.maxmemory() > 0
             && self.session.authenticated
     }
@@ -135,10 +136,21 @@ impl Connection {
     /// Waits until the rest of that request may be read, or something else is to be done.
     async fn begin_turn(&mut self) {
         let ((_, bytes), limit) = (self.parser.extent(), self.node.live.maxmemory());
+        if self.input.len() <= 2 * KEPT_BUFFER_BYTES {
+            // Hundreds may wait: none holds more than it has sent.
+            self.input = BytesMut::from(&self.input[..]);
+        }
         self.place.client.set_buffers(self.input.len(), 0);
+        let intake = &self.node.clients.intake;
+        let wait = async {
+            match &mut self.turn {
+                Some(turn) => intake.extend(turn).await,
+                None => self.turn = Some(intake.turn(bytes, limit).await),
+            }
+        };
         tokio::select! {
             biased;
-            turn = self.node.clients.intake.turn(bytes, limit) => self.turn = Some(turn),
+            () = wait => {}
             () = self.place.client.needed() => {}
         }
     }

@@ -8,7 +8,7 @@
 
 use std::ptr;
 use std::sync::atomic::{
-    AtomicPtr, AtomicUsize,
+    AtomicBool, AtomicPtr, AtomicUsize,
     Ordering::{Acquire, Relaxed, Release},
 };
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,6 +29,8 @@ const STEP_BYTES: usize = 64 << 20;
 /// go, gaps of some 5 % are never filled, and with this part a tenth of what is written needs new memory.
 const KEPT_PART: usize = 24;
 const KEPT_BYTES_MIN: usize = 4 << 20;
+/// The part that is kept while memory is short.
+const KEPT_PART_PRESSING: usize = 96;
 /// So much of an extent is given back at once, if it is as long.
 const GIVEN_BYTES_MIN: usize = 256 << 10;
 
@@ -37,8 +39,8 @@ static BEGIN: AtomicPtr<u8> = AtomicPtr::new(ptr::null_mut());
 static LENGTH: AtomicUsize = AtomicUsize::new(0);
 static EXTENTS: Mutex<Extents<'static>> = Mutex::new(Extents::new());
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
-/// Free memory that is kept at least, bytes.
-static KEPT_BYTES: AtomicUsize = AtomicUsize::new(KEPT_BYTES_MIN);
+/// Memory is short.
+static IS_PRESSING: AtomicBool = AtomicBool::new(false);
 
 fn lock() -> MutexGuard<'static, Extents<'static>> {
     EXTENTS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -123,9 +125,9 @@ pub fn resize(place: *const u8, old: usize, new: usize) -> bool {
     true
 }
 
-/// While memory is short, no more is kept free than its part of what is taken: under a small limit that is far less.
+/// While memory is short, hardly any is kept free.
 pub fn keep_less(is_pressing: bool) {
-    KEPT_BYTES.store(if is_pressing { 0 } else { KEPT_BYTES_MIN }, Relaxed);
+    IS_PRESSING.store(is_pressing, Relaxed);
     if is_pressing {
         keep_little(lock());
     }
@@ -135,7 +137,11 @@ pub fn keep_less(is_pressing: bool) {
 fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
     loop {
         let taken = extents.len() as usize - extents.free();
-        let kept = (taken / KEPT_PART).max(KEPT_BYTES.load(Relaxed) / UNIT_BYTES);
+        let kept = if IS_PRESSING.load(Relaxed) {
+            taken / KEPT_PART_PRESSING
+        } else {
+            (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES)
+        };
         let Some(excess) = extents.used().checked_sub(kept).filter(|excess| *excess > 0) else { return };
         let most = excess.max(GIVEN_BYTES_MIN / UNIT_BYTES) as u32;
         let Some(spare) = extents.spare(most, excess > kept) else { return };

@@ -3,7 +3,8 @@
 //! For: telling that a key that arrives has been here, so that it need not prove again that it is wanted.
 //!
 //! One place a hash, two bytes each: the newer of two keys that meet takes the place. So what is remembered grows old by
-//! itself, and a table of as many places as there are keys remembers about as many.
+//! itself, and a table of as many places as there are keys remembers about as many. It grows to that size with
+//! the keys that go, which pay for it: at once it would take a fifth of what the smallest entries do.
 
 use super::heat::{Heat, USES_BITS};
 use crate::store::HashPosition;
@@ -14,6 +15,8 @@ const USES: u16 = (1 << USES_BITS) - 1;
 const PLACES_BITS_MAX: u32 = 24;
 /// Places for each key beyond which a table shrinks: it grows to two at most.
 const PLACES_EACH_MAX: usize = 3;
+/// Places for each key that has ever gone, while that makes fewer than there are keys.
+const PLACES_PER_NOTE: usize = 2;
 /// So many places are the smallest allocation.
 const PLACES_KEPT: usize = 8;
 
@@ -21,6 +24,8 @@ const PLACES_KEPT: usize = 8;
 #[derive(Debug, Default)]
 pub(in crate::store) struct Ghost {
     bits: u32,
+    /// Keys that have ever gone.
+    noted: u32,
     /// `2^bits` fingerprints; 0 is none.
     prints: Vec<u16>,
 }
@@ -31,9 +36,11 @@ impl Ghost {
         self.prints.capacity() * size_of::<u16>()
     }
 
-    /// Remembers a key, in as many places as there are keys (`len`).
+    /// Remembers a key, in up to as many places as there are keys (`len`).
     pub fn note(&mut self, position: HashPosition, heat: Heat, len: usize) {
-        let wanted = len.next_power_of_two().ilog2().min(PLACES_BITS_MAX);
+        self.noted = self.noted.saturating_add(1);
+        let earned = PLACES_KEPT.max(PLACES_PER_NOTE.saturating_mul(self.noted as usize));
+        let wanted = len.min(earned).next_power_of_two().ilog2().min(PLACES_BITS_MAX);
         if self.prints.is_empty() {
             self.bits = wanted;
             self.prints = vec![0; 1 << wanted];
@@ -94,9 +101,19 @@ mod tests {
     }
 
     #[test]
+    fn it_grows_with_the_keys_that_go_up_to_as_many_as_there_are() {
+        let mut ghost = Ghost::default();
+        for gone in 1..3000 {
+            ghost.note(position(gone), Heat::default(), 1000);
+            assert!(ghost.heap_bytes() as u64 <= 8 + 8 * gone, "{gone}");
+        }
+        assert_eq!(ghost.heap_bytes(), 2 * 1024);
+    }
+
+    #[test]
     fn it_shrinks_with_the_keys_that_are_left_and_goes_on_working() {
         let mut ghost = Ghost::default();
-        ghost.note(position(0), Heat::default(), 100_000);
+        (2..100_000).for_each(|number| ghost.note(position(number), Heat::default(), 100_000));
         for len in (0..100_000).rev() {
             ghost.fit(len);
             assert!(ghost.prints.capacity() <= PLACES_KEPT.max(PLACES_EACH_MAX * len), "{len}");
@@ -118,10 +135,10 @@ mod tests {
         };
         (0..1000).for_each(|number| ghost.note(position(number), Heat::default(), 1000));
         let before = known(&ghost, 0..1000);
-        assert!(before > 600, "{before} of 1000");
+        assert!(before > 550, "{before} of 1000");
         ghost.note(position(1000), Heat::default(), 4000);
         assert!(known(&ghost, 0..1000) >= before - 1);
-        assert_eq!(ghost.heap_bytes(), 2 * 4096);
+        assert_eq!(ghost.heap_bytes(), 2 * 2048);
         (1001..40_000).for_each(|number| ghost.note(position(number), Heat::default(), 4000));
         assert!(known(&ghost, 0..1000) < 20);
     }

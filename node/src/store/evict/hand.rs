@@ -3,6 +3,8 @@
 //! For: whose turn it is, and one visit of a segment.
 //! Not here: locks, roles and how much has to go (`limit::evictor`).
 
+use std::collections::BTreeMap;
+
 use rand::RngExt;
 use smallvec::SmallVec;
 
@@ -59,6 +61,8 @@ struct Candidate {
 pub struct Hand {
     partition: usize,
     at: HashPosition,
+    /// Where it was in partitions that it left before their end.
+    broken_off: BTreeMap<usize, HashPosition>,
     round: usize,
     /// By which the threshold was found.
     policy: Option<Policy>,
@@ -78,6 +82,7 @@ impl Hand {
         Self {
             partition: 0,
             at: HashPosition::START,
+            broken_off: BTreeMap::new(),
             round: 0,
             policy: None,
             threshold: Threshold::default(),
@@ -103,8 +108,27 @@ impl Hand {
         self.at == HashPosition::START
     }
 
-    /// Goes on to the next partition.
+    /// Skips what it has passed of that partition before it broke off; true if there is any such. Else the keys at
+    /// the front of one that is often held would age faster than the others.
+    pub fn resume(&mut self) -> bool {
+        self.broken_off.remove(&self.partition).map(|at| self.at = at).is_some()
+    }
+
+    /// Goes on to the next partition, and leaves the rest of this one for the next round.
+    pub fn break_off(&mut self) {
+        if !self.is_at_start() {
+            self.broken_off.insert(self.partition, self.at);
+        }
+        self.advance();
+    }
+
+    /// Goes on to the next partition: nothing of this one is to go.
     pub fn leave(&mut self) {
+        self.broken_off.remove(&self.partition);
+        self.advance();
+    }
+
+    fn advance(&mut self) {
         (self.partition, self.at) = (self.partition + 1, HashPosition::START);
     }
 
@@ -144,7 +168,7 @@ impl Hand {
         }
         self.at = until;
         if until == HashPosition::END {
-            self.leave();
+            self.advance();
         }
         visit
     }

@@ -143,7 +143,9 @@ fn a_hot_set_that_moves_is_followed() {
 fn of_keys_that_were_never_used_the_oldest_go() {
     for mut cache in Cache::of_each_kind("allkeys-lru") {
         cache.ask(0..10_000);
-        assert_eq!([0..7500, 8500..10_000].map(|numbers| cache.held(numbers)), [0, 1500]);
+        let [old, young] = [0..7500, 8500..10_000].map(|numbers| cache.held(numbers));
+        // One may have been taken for a ghost with the same fingerprint.
+        assert!(old <= 1 && young == 1500, "{old} of 7500 and {young} of 1500");
     }
 }
 
@@ -198,6 +200,32 @@ fn only_keys_with_a_deadline_go_where_that_is_the_policy_and_the_soonest_first()
             assert_eq!(cache.held(800..1600), 800, "{name}");
         }
     }
+}
+
+#[test]
+fn a_hand_that_has_to_leave_a_partition_again_and_again_still_comes_to_all_of_its_keys() {
+    let mut cache = Cache::new(1, "allkeys-lru");
+    (0..2000).for_each(|number| cache.put(number, 500, None));
+    let (keyspace, wish) = (&mut cache.partitions[0], Wish { share: 0.0, ..cache.wish });
+    let mut seen = 0;
+    for visit in 0..100 {
+        cache.hand.partition(1);
+        assert_eq!(cache.hand.resume(), visit > 0);
+        seen += cache.hand.visit(keyspace, &wish, &mut Effects::new(false)).keys;
+        if cache.hand.is_at_start() {
+            break;
+        }
+        cache.hand.break_off();
+    }
+    assert_eq!(seen, 2000);
+
+    cache.hand.partition(1);
+    cache.hand.visit(keyspace, &wish, &mut Effects::new(false));
+    for go_on in [Hand::break_off, Hand::leave] {
+        go_on(&mut cache.hand);
+        cache.hand.partition(1);
+    }
+    assert!(!cache.hand.resume(), "nothing is kept of a partition that was left for good");
 }
 
 #[test]

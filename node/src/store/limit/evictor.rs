@@ -40,12 +40,20 @@ pub(super) struct Evictor {
     credit: u64,
 }
 
+/// Why a partition is left out.
+enum Skip {
+    /// None of its keys is for this evictor.
+    Nothing,
+    /// A slow command holds it, or it takes no writes at the moment.
+    NotNow,
+}
+
 /// What the last round has seen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Outlook {
     /// What may still go, bytes.
     pub(super) may_go: u64,
-    /// No partition was held by others.
+    /// It has seen all of every partition.
     pub(super) is_whole: bool,
     /// Rounds since room was wanted.
     pub(super) rounds: u32,
@@ -62,7 +70,7 @@ struct Rounds {
     may_go: u64,
     /// What this one has freed, bytes.
     freed: u64,
-    /// A partition could not be seen in this one.
+    /// A partition could not be seen in this one, or not all of it.
     is_blind: bool,
     outlook: Option<Outlook>,
     /// So many whole ones in a row have freed less than was still wanted: each doubles the share that goes.
@@ -136,8 +144,14 @@ impl Evictor {
         };
         let (mut freed, mut looks) = (0, 0);
         while freed < excess && looks < LOOKS {
-            let (visit, bytes) = self.visit(node, &wish).unwrap_or_else(|| {
-                self.hand.leave();
+            let (visit, bytes) = self.visit(node, &wish).unwrap_or_else(|skip| {
+                match skip {
+                    Skip::Nothing => self.hand.leave(),
+                    Skip::NotNow => {
+                        self.hand.break_off();
+                        self.note_blind();
+                    }
+                }
                 (Visit::default(), 0)
             });
             freed += bytes;
@@ -153,33 +167,31 @@ impl Evictor {
         freed
     }
 
-    /// Makes room in the segment whose turn it is; also the bytes that are free now. `None`: its partition is left out.
-    fn visit(&mut self, node: &Node, wish: &Wish) -> Option<(Visit, u64)> {
+    /// Makes room in the segment whose turn it is; also the bytes that are free now.
+    fn visit(&mut self, node: &Node, wish: &Wish) -> Result<(Visit, u64), Skip> {
         let id = self.hand.partition(node.store().len()) as PartitionId;
         let tried = (0..TRIES).find_map(|_| {
             std::hint::spin_loop();
             node.store().try_lock(id)
         });
-        // What a slow command holds has its turn another time.
-        let Some(mut guard) = tried else {
-            self.note_blind();
-            return None;
-        };
+        let mut guard = tried.ok_or(Skip::NotNow)?;
         if guard.keyspace.is_empty() {
             guard.spare_the_count();
-            return None;
+            return Err(Skip::Nothing);
         }
         let partition = &mut *guard;
         let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
-            return None;
+            return Err(Skip::Nothing);
         };
         let is_copied = |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && !copy.is_unsent());
         if !self.copied_by.is_none_or(is_copied) {
-            return None;
+            return Err(Skip::Nothing);
         }
         if !node.is_leased() || primary.admits(true) != Admission::Ready {
+            return Err(Skip::NotNow);
+        }
+        if self.hand.resume() {
             self.note_blind();
-            return None;
         }
         let effects = &mut self.effects;
         effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
@@ -188,7 +200,7 @@ impl Evictor {
         let visit = self.hand.visit(keyspace, wish, effects);
         let freed = before.saturating_sub(keyspace.memory_bytes());
         if visit.evicted == 0 {
-            return Some((visit, freed as u64));
+            return Ok((visit, freed as u64));
         }
         if effects.count() > 0 {
             primary.replicate(id, history, keyspace, effects);
@@ -198,7 +210,7 @@ impl Evictor {
         drop(guard);
         node.discard(effects.take_garbage());
         node.stats.of(worker_number()).add(Counter::Evicted, visit.evicted as u64);
-        Some((visit, freed as u64))
+        Ok((visit, freed as u64))
     }
 
     fn note_blind(&mut self) {

@@ -52,14 +52,15 @@ struct Work {
 #[derive(Clone, Copy)]
 struct Search {
     since: Tick,
-    /// When what is too much last became clearly less, and its bytes then.
+    /// When what is too much last became clearly less, and its bytes then: others are waited for from then on.
     progressed: Tick,
     excess: u64,
     policy: Policy,
     /// Of what part of its data this node is the primary.
     own: f64,
-    /// What has gone of that, bytes, and when the last of it did.
+    /// What has gone of that, bytes.
     freed: u64,
+    /// When the last of it did: partitions that somebody holds are waited for from then on.
     freed_at: Tick,
 }
 

@@ -11,9 +11,13 @@ use crate::env::Tick;
 use crate::store::allocator::{SHORT_BYTES_MAX, long_bytes};
 
 /// By this part of the limit more may be resident.
-const OVER_PART: u64 = 20;
+const OVER_PART: u64 = 24;
 /// Nothing waits for longer: then it is something else that takes the memory.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// After a wait in vain so many bytes more may be resident at least, and for so long. Under a small limit, what many
+/// connections take unseen is more than its part, and write after write would wait for that.
+const OVER_EXCUSED: u64 = 10 << 20;
+const EXCUSE: Duration = Duration::from_secs(10);
 
 /// What is resident now, as far as that is known.
 #[derive(Default)]
@@ -24,6 +28,8 @@ pub(super) struct Swell {
     since: AtomicU64,
     /// The longest write that has waited since then, bytes.
     longest: AtomicU64,
+    /// When a wait was last in vain; 0 if that is long ago.
+    in_vain: AtomicU64,
 }
 
 impl Swell {
@@ -34,12 +40,23 @@ impl Swell {
             // It was let in by now, though there may never be room for it.
             self.longest.store(0, Relaxed);
         }
+        if now.since(Tick(self.in_vain.load(Relaxed))) >= EXCUSE {
+            self.in_vain.store(0, Relaxed);
+        }
         self.end_if_over(limit);
     }
 
     /// So much more may be resident, bytes.
     pub(super) fn spare(&self, limit: u64) -> u64 {
-        limit.saturating_add(limit / OVER_PART).saturating_sub(self.rest.load(Relaxed) + long_bytes())
+        let excused = if self.in_vain.load(Relaxed) == 0 { 0 } else { OVER_EXCUSED };
+        limit
+            .saturating_add(excused.max(limit / OVER_PART))
+            .saturating_sub(self.rest.load(Relaxed) + long_bytes())
+    }
+
+    /// Has a write waited that does not fit yet?
+    pub(super) fn is_felt(&self) -> bool {
+        self.since.load(Relaxed) != 0
     }
 
     fn fits(&self, bytes: u64, limit: u64) -> bool {
@@ -71,7 +88,11 @@ impl Swell {
             since => Tick(since),
         };
         self.since.store(since.0, Relaxed);
-        now.since(since) < PATIENCE
+        let is_in_vain = now.since(since) >= PATIENCE;
+        if is_in_vain {
+            self.in_vain.store(now.0, Relaxed);
+        }
+        !is_in_vain
     }
 }
 
@@ -85,14 +106,27 @@ mod tests {
         let long = 1 << 20;
         let holds_up = |bytes, after| swell.holds_up(bytes, limit, || start + after);
         swell.note(limit, limit, start);
-        assert!(!holds_up(long, Duration::ZERO));
+        assert!(!holds_up(long, Duration::ZERO) && !swell.is_felt());
         swell.note(2 * limit, limit, start);
         assert!(holds_up(long, Duration::ZERO) && holds_up(long, PATIENCE / 2));
-        assert!(!holds_up(SHORT_BYTES_MAX, PATIENCE / 2));
+        assert!(!holds_up(SHORT_BYTES_MAX, PATIENCE / 2) && swell.is_felt());
         assert!(!holds_up(long, PATIENCE) && !holds_up(long, 9 * PATIENCE), "it is something else");
         swell.note(limit, limit, start + 10 * PATIENCE);
         swell.note(2 * limit, limit, start + 11 * PATIENCE);
         assert!(holds_up(long, 11 * PATIENCE), "another time, with no write in between");
+    }
+
+    #[test]
+    fn under_a_small_limit_a_little_that_was_waited_for_in_vain_is_not_waited_for_again_soon() {
+        let (swell, limit, start) = (Swell::default(), 64 << 20, Tick(1));
+        let holds_up = |over_mib: u64, after| {
+            swell.note(limit + (over_mib << 20), limit, start + after);
+            swell.holds_up(1 << 20, limit, || start + after)
+        };
+        assert!(holds_up(3, Duration::ZERO) && !holds_up(3, PATIENCE));
+        assert!(!holds_up(0, 2 * PATIENCE) && !holds_up(3, 3 * PATIENCE));
+        assert!(holds_up(12, 4 * PATIENCE), "much is");
+        assert!(!holds_up(0, 5 * PATIENCE) && holds_up(3, PATIENCE + EXCUSE));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! Not here: how that counts (`limit`), pages that are nearly free (`gather`).
 //!
 //! A client that writes a gigabyte in a second writes ten megabytes between two looks. So they are frequent where there is
-//! little room left.
+//! little room left, or soon will be.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,6 +43,7 @@ const STUCK: Duration = Duration::from_millis(500);
 pub(super) struct Watch {
     /// The last that counted.
     counted: Option<Tick>,
+    growth: Growth,
     hoard: Hoard,
     /// What clients and links held then, bytes.
     held: u64,
@@ -54,10 +55,29 @@ pub(super) struct Watch {
     at_ease: Tick,
 }
 
+/// How fast resident memory grows.
+#[derive(Default)]
+struct Growth {
+    /// What was resident at a look, bytes, and when.
+    seen: Option<(u64, Tick)>,
+    /// What is to be expected until the next look that is not near, bytes: twice what came since the last.
+    bytes: u64,
+}
+
+impl Growth {
+    fn note(&mut self, resident: u64, now: Tick) {
+        if self.seen.is_none_or(|(_, at)| now.since(at) >= LOOK) {
+            self.bytes = self.seen.map_or(0, |(before, _)| 2 * resident.saturating_sub(before));
+            self.seen = Some((resident, now));
+        }
+    }
+}
+
 impl Watch {
     pub(super) fn new(now: Tick) -> Self {
         Self {
             counted: None,
+            growth: Growth::default(),
             hoard: Hoard::default(),
             held: 0,
             losses: VecDeque::with_capacity(LOOKS),
@@ -73,12 +93,15 @@ impl Watch {
         let (resident, limit) = (process::resident_bytes(), node.live.maxmemory());
         node.limit.swell.note(resident.saturating_sub(self.held), limit, now);
         let near = limit / NEAR_PART;
-        let is_swollen = limit > 0 && resident.saturating_sub(self.held) > limit + near;
+        // A long value may have to wait with less than that.
+        let is_swollen =
+            limit > 0 && (resident.saturating_sub(self.held) > limit + near || node.limit.swell.is_felt());
         if is_swollen || self.counted.is_none_or(|last| now.since(last) >= LOOK) {
             self.counted = Some(now);
             self.count(node, resident, now, is_swollen);
         }
-        if limit > 0 && resident > limit - near { LOOK_NEAR } else { LOOK }
+        self.growth.note(resident, now);
+        if limit > 0 && resident + self.growth.bytes > limit - near { LOOK_NEAR } else { LOOK }
     }
 
     fn count(&mut self, node: &Node, resident: u64, now: Tick, is_swollen: bool) {
@@ -98,7 +121,7 @@ impl Watch {
         // It takes up to a millisecond for each GiB of data.
         let pause = if is_swollen { LOOK_NEAR } else { LOOK } * (1 + (data >> 30) as u32);
         if over > part && self.tidy.is_due(now, over, part / 2, pause) {
-            node.executor().on_each(allocator::tidy);
+            node.executor().on_each(if is_swollen { allocator::tidy_at_once } else { allocator::tidy });
         }
         node.limit.peak.fetch_max(node.used_memory(), Relaxed);
     }

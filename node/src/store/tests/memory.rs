@@ -41,6 +41,26 @@ fn a_thinned_keyspace_gives_its_memory_back() {
 }
 
 #[test]
+fn partitions_that_grow_alike_do_not_split_at_once() {
+    for value_bytes in [8, 200] {
+        let first_split = |seed| {
+            let (mut keyspace, value) = (Keyspace::new(seed), vec![b'v'; value_bytes]);
+            while keyspace.table.segments.len() < 2 {
+                let key = key(keyspace.len() as _);
+                keyspace.put(keyspace.place(&key), ValueRef::string(&value), None, &mut Garbage::default());
+            }
+            keyspace.len()
+        };
+        let mut lens: Vec<usize> = (0..400).map(first_split).collect();
+        lens.sort_unstable();
+        let most = lens[399];
+        assert!(lens[0] >= most / 2 - 2, "{} and {most}", lens[0]);
+        // A tenth of them would split while a twentieth of the most keys comes, if it were quite even.
+        assert!(lens.windows(40).all(|tenth| tenth[39] - tenth[0] > most / 40), "{lens:?}");
+    }
+}
+
+#[test]
 fn churn_does_not_grow_the_table() {
     for living in [300, 700, 850, 2000] {
         let mut keyspace = Keyspace::new(SEED);
