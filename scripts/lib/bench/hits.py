@@ -10,6 +10,7 @@ import functools
 import itertools
 import statistics
 
+from bench import load
 from bench.report import Report
 from local import Problem
 from resp import Connection, encode
@@ -81,7 +82,7 @@ class Cache:
 
     def __init__(self, server, size):
         self.server = server
-        self.request = encode(["SET", "k" * 16, "v" * size, "NX", "GET"]).replace(b"k" * 16, b"key:%012d")
+        self.request = load.template("SET", "v" * size, "NX", "GET")
 
     def when_empty(self, figure):
         self.server.call("FLUSHALL", "SYNC")

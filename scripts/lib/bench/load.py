@@ -9,6 +9,7 @@ import subprocess
 
 import build
 from local import Problem
+from resp import encode
 
 LIMIT_SECONDS = 1800
 
@@ -69,6 +70,11 @@ def fill(server, count, first=0, **options):
     options = {"nodes": server.ports, "from": first or None, "keys": count, "in_turn": True, "pipeline": 50, "connections": 10,
                "test": "set", **options}
     return run(**options)
+
+
+def template(command, *arguments):
+    """A request for a key as korum-load names them, to be completed with `%` and the key's number."""
+    return encode([command, "k" * 16, *arguments]).replace(b"k" * 16, b"key:%012d")
 
 
 def floor_command(port):

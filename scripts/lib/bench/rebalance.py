@@ -2,6 +2,7 @@
 
 A paced load of GET and SET asks the first three nodes before, while and after. Latencies are those of the time in which
 partitions move, against those of the time before. `full` sets no limit for streams, `default` is what a node does by itself.
+The last table leaves out the times in which the host of a virtual machine had stopped a core.
 """
 
 import os
@@ -11,11 +12,13 @@ import time
 from bench import load
 from bench.cluster import own
 from bench.report import Report, median, merged, ratio
+from bench.stalls import Stalls, calm
 from local import Problem
 from resp import Connection
 
 WINDOW_MS = 50
 SPEEDS = {"full": ["--rebalance-bytes-per-second", "0"], "default": []}
+TIMES = ("before", "during", "after")
 BEFORE_SECONDS = 5.0
 MOVE_SECONDS = 600
 QUIET_SECONDS = 1.0  # without a new map, before the nodes are asked whether all is settled
@@ -36,7 +39,7 @@ def add_arguments(parser):
 
 def run(bench, options):
     report = Report(options.json, bench.versions())
-    rows, latencies = [], []
+    rows, latencies, calm_latencies = [], [], []
     for speed in options.speeds:
         extra = list(SPEEDS[speed])
         if speed == "full" and options.concurrent:
@@ -45,15 +48,23 @@ def run(bench, options):
         figures = [[one["keys"], one["seconds"], one["keys"] / one["seconds"], one["bytes"] / one["seconds"] / (1 << 20),
                     one["cpu"] / one["seconds"], one["cpu"] / max(1, one["keys"]) * 1e6, one["requests"]] for one in joins]
         rows.append([speed, *map(median, zip(*figures)), sum(one["errors"] for one in joins)])
-        for name in ("p50", "p99", "p999", "max"):
-            before, during, after = (median(one[when][name] for one in joins) for when in ("before", "during", "after"))
-            latencies.append([f"{speed} {name}", before, during, ratio(during, before), after])
+        latencies += [row_of(speed, name, [one["all"] for one in joins]) for name in ("p50", "p99", "p999", "max")]
+        calm_latencies.append(row_of(speed, "p99", [one["calm"] for one in joins]))
+        kept = [median(100 * one["calm"][when]["requests"] / max(1, one["all"][when]["requests"]) for one in joins) for when in TIMES]
+        calm_latencies.append([f"{speed} % of requests", *kept[:2], None, kept[2]])
     report.table(f"a fourth node joins three that hold {options.keys:,} keys of {options.size} B in two copies; "
                  f"{options.workers} worker threads each",
                  ["throttle", "keys moved", "seconds", "keys/s", "MiB/s", "cores used", "cpu µs/key", "foreground", "errors"], rows)
     pace = f"{options.rate:,} requests per second" if options.rate else "as fast as it is answered"
-    report.table(f"latency of the foreground, ms ({pace}, three GETs to one SET)",
-                 ["", "before", "while moving", "ratio", "after"], latencies)
+    columns = ["", "before", "while moving", "ratio", "after"]
+    report.table(f"latency of the foreground, ms ({pace}, three GETs to one SET)", columns, latencies)
+    report.table("the same while no core was stopped", columns, calm_latencies)
+
+
+def row_of(speed, name, joins):
+    """The medians of one quantile."""
+    before, during, after = (median(one[when][name] for one in joins) for when in TIMES)
+    return [f"{speed} {name}", before, during, ratio(during, before), after]
 
 
 def join(bench, options, extra):
@@ -62,26 +73,30 @@ def join(bench, options, extra):
     server, cluster = servers[0], servers[0].cluster
     foreground = bench.load(nodes=servers[-1].ports, test="mixed", keys=options.keys, size=options.size,
                             rate=options.rate or None, window=WINDOW_MS, connections=30, until_closed=True)
-    time.sleep(options.before)
-    streamed = totals(cluster)
-    node = cluster.new_node()
-    threads = ["--threads", str(options.workers)]
-    cluster.launch(node, cluster.nodes[:1], [*extra, *threads])
-    cluster.wait_answering(node, 20)
-    server.processes.append((node.pid, node.started))
-    began, ended, cpu = moving(server)
-    keys, size = (now - then for now, then in zip(totals(cluster), streamed))
-    time.sleep(min(2.0, options.before))
-    told = foreground.outcome()
-    windows = told["windows"]
+    with Stalls() as stalls:
+        time.sleep(options.before)
+        streamed = totals(cluster)
+        node = cluster.new_node()
+        threads = ["--threads", str(options.workers)]
+        cluster.launch(node, cluster.nodes[:1], [*extra, *threads])
+        cluster.wait_answering(node, 20)
+        server.processes.append((node.pid, node.started))
+        began, ended, cpu = moving(server)
+        keys, size = (now - then for now, then in zip(totals(cluster), streamed))
+        time.sleep(min(2.0, options.before))
+        told = foreground.outcome()
     for _ in servers:
         bench.ends.pop()()
     # The next cluster's journals would wait for the disk behind what this one saved.
     os.sync()
+    spans = ((0, began - options.before / 5), (began, ended), (ended + WINDOW_MS / 1000, None))
+
+    def latencies(windows):
+        return {when: merged(between(windows, *span)) for when, span in zip(TIMES, spans)}
+
     return {
         "keys": keys, "bytes": size, "seconds": ended - began, "cpu": cpu, "requests": told["requests"], "errors": told["errors"],
-        "before": merged(between(windows, 0, began - options.before / 5)), "during": merged(between(windows, began, ended)),
-        "after": merged(between(windows, ended + WINDOW_MS / 1000, None)),
+        "all": latencies(told["windows"]), "calm": latencies(calm(told["windows"], WINDOW_MS, stalls.spans)),
     }
 
 

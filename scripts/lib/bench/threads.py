@@ -10,9 +10,10 @@ import itertools
 import random
 import time
 
+from bench import load
 from bench.report import Report, median, ratio
 from local import Problem
-from resp import Connection, encode
+from resp import Connection
 
 ROW = 1000  # requests under way on a connection
 CONNECTIONS_EACH = 4  # of a worker: it has something to do while the load waits for another one
@@ -59,7 +60,7 @@ def run(bench, options):
 
 def rows_of(words, numbers):
     """The command for each key, in whole rows: the last one goes on with the first keys."""
-    request = encode([words[0], "k" * 16, *words[1:]]).replace(b"k" * 16, b"key:%012d")
+    request = load.template(*words)
     again = itertools.cycle(numbers)
     return [b"".join(request % number for number in itertools.islice(again, ROW)) for _ in range(0, len(numbers), ROW)]
 

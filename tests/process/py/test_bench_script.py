@@ -14,7 +14,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.a
 sys.path.insert(0, os.path.join(ROOT, "scripts", "lib"))
 
 import build  # noqa: E402
-from bench import load, memory, profile, rebalance, report, servers  # noqa: E402
+from bench import load, memory, profile, rebalance, report, servers, stalls  # noqa: E402
 from local import Problem  # noqa: E402
 
 LIMIT_SECONDS = 100
@@ -35,6 +35,12 @@ class Figures(unittest.TestCase):
         self.assertIsNone(report.merged([])["p99"])
         self.assertEqual(rebalance.between(windows, 0.05, None), windows[1:])
         self.assertEqual(rebalance.between(windows, 0, 0.04), windows[:1])
+
+    def test_stalls_of_the_machine_take_the_windows_that_they_touch(self):
+        stat = "cpu  9 9 9 9 9 9 9 12 0 0\ncpu0 1 1 1 1 1 1 1 5 0 0\ncpu1 2 2 2 2 2 2 2 7 0 0\nintr 1\n"
+        self.assertEqual(stalls.stolen_ticks(stat), [5, 7])
+        windows = [{"at_ms": at} for at in range(0, 300, 50)]
+        self.assertEqual([one["at_ms"] for one in stalls.calm(windows, 50, [(0.07, 0.12), (0.26, 9)])], [0, 150, 200])
 
     def test_medians_and_ratios(self):
         self.assertEqual(report.median([3, 1, None, 2]), 2)
@@ -133,7 +139,7 @@ class Runs(unittest.TestCase):
 
     def test_fill(self):
         _, told = self.script("fill", "--keys", 2000, "--rate", 10_000, "--tag")
-        self.assertEqual([row[0] for row in told["tables"][0]["rows"]], ["floor", "redis", "korum"])
+        self.assertEqual([[row[0] for row in table["rows"]] for table in told["tables"]], [["floor", "redis", "korum"]] * 2)
 
     def test_cluster(self):
         _, told = self.script("cluster", "--floor", "--rounds", 1, "--seconds", 0.2, "--keys", 2000, "--rate", 2000)
