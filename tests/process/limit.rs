@@ -39,6 +39,12 @@ fn figure(client: &mut Connection, name: &str) -> u64 {
     line.and_then(|number| number.trim().parse().ok()).expect("a figure of INFO")
 }
 
+/// Whether a node uses less memory than so many bytes, for [`wait::until`].
+fn uses_less(client: &mut Connection, bytes: u64) -> Result<(), String> {
+    let used = figure(client, "used_memory");
+    if used < bytes { Ok(()) } else { Err(format!("{used} bytes are used")) }
+}
+
 /// Writes keys of a kilobyte; the replies that are errors.
 fn fill(client: &mut Connection, name: &str, count: usize, more: &[&str]) -> Vec<Reply> {
     let value = vec![b'v'; VALUE_BYTES];
@@ -243,8 +249,7 @@ fn a_limit_that_is_lowered_far_refuses_nothing_and_leaves_the_keys_that_are_read
     assert!(client.call("CONFIG SET maxmemory 2mb").expect("CONFIG").is_ok());
     wait::until("room is made", Duration::from_secs(10), || {
         assert!(client.call("SET a b").expect("SET").is_ok());
-        let used = figure(client, "used_memory");
-        if used < 2100 << 10 { Ok(()) } else { Err(format!("{used} bytes are used")) }
+        uses_less(client, 2100 << 10)
     });
     assert_eq!(client.call(&touch).expect("TOUCH").integer(), Some(100));
 }
@@ -458,10 +463,7 @@ fn with_all_keys_in_one_partition_that_others_use_a_lowered_limit_refuses_nothin
             scope.spawn(move || assert_eq!(fill(&mut client, &format!("{{one}}{writer}"), 5_000, &[]), []));
         }
     });
-    wait::until("room is made", Duration::from_secs(10), || {
-        let used = figure(client, "used_memory");
-        if used < 9 << 20 { Ok(()) } else { Err(format!("{used} bytes are used")) }
-    });
+    wait::until("room is made", Duration::from_secs(10), || uses_less(client, 9 << 20));
 }
 
 /// A full node of keys that may all go, and its client.
@@ -499,15 +501,9 @@ fn writes_go_on_when_much_is_too_much_at_once() {
     let (cluster, mut client) = full("allkeys-lru", &[]);
     let longest = while_others_write(&cluster, &[], || {
         assert_eq!(client.call("SETRANGE large 8000000 x").expect("SETRANGE").integer(), Some(8_000_001));
-        wait::until("room is made", Duration::from_secs(10), || {
-            let used = figure(&mut client, "used_memory");
-            if used < 42 << 20 { Ok(()) } else { Err(format!("{used} bytes are used")) }
-        });
+        wait::until("room is made", Duration::from_secs(10), || uses_less(&mut client, 42 << 20));
         assert!(client.call("CONFIG SET maxmemory 25mb").expect("CONFIG").is_ok());
-        wait::until("room is made", Duration::from_secs(10), || {
-            let used = figure(&mut client, "used_memory");
-            if used < 26 << 20 { Ok(()) } else { Err(format!("{used} bytes are used")) }
-        });
+        wait::until("room is made", Duration::from_secs(10), || uses_less(&mut client, 26 << 20));
     });
     assert!(longest < Duration::from_secs(1), "others waited for {longest:?}");
 }

@@ -12,7 +12,7 @@
 
 use std::ops::Range;
 
-use korum_protocol::command::{CommandId, CommandSpec, lookup};
+use korum_protocol::command::{CommandId, lookup};
 use korum_protocol::id::Position;
 use korum_protocol::map::{PartitionId, Row, View};
 use korum_protocol::placement::slot::slot_of;
@@ -94,7 +94,7 @@ impl Batch {
             return 0;
         }
         let mut row = node.store().hold(&here, written.is_some());
-        let (mut count, mut left, mut spec_left) = (0, 0, None::<&CommandSpec>);
+        let (mut count, mut left) = (0, 0);
         let is_of_another = |id| view.row(id).primary.is_some_and(|primary| primary != node.id());
         for ((range, request), found) in requests.iter().zip(&found) {
             let (id, position) = match *found {
@@ -104,10 +104,7 @@ impl Batch {
                 Err(id) if caller.port == Port::Client && is_of_another(id) => {
                     self.open(range.clone(), caller);
                     self.called(request.command, None);
-                    let spec = spec_left
-                        .filter(|spec| spec.id == request.command)
-                        .unwrap_or_else(|| lookup(request.name().as_bytes()).expect("every node knows them"));
-                    spec_left = Some(spec);
+                    let spec = lookup(request.name().as_bytes()).expect("every node knows them");
                     self.postpone(spec, id, TaskRequest::Whole, false);
                     left += 1;
                     continue;

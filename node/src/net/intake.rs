@@ -95,19 +95,24 @@ impl Intake {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.progress.fetch_add((!self.shares.is_empty()).into(), Relaxed);
+        self.progress.fetch_add(self.is_kept().into(), Relaxed);
     }
 }
 
 impl Turn {
+    /// It is read within the budget.
+    fn is_kept(&self) -> bool {
+        !self.shares.is_empty()
+    }
+
     /// Has the request, which is known to have so many bytes by now, to wait for an extension?
     pub fn is_outgrown(&self, known: usize) -> bool {
-        !self.shares.is_empty() && self.guess.is_some_and(|guess| known / GUESS_SLACK > guess)
+        self.is_kept() && self.guess.is_some_and(|guess| known / GUESS_SLACK > guess)
     }
 
     /// Lets the next ones in, and is read beside them.
     pub fn give_way(&mut self) {
-        self.progress.fetch_sub((!self.shares.is_empty()).into(), Relaxed);
+        self.progress.fetch_sub(self.is_kept().into(), Relaxed);
         self.shares.clear();
     }
 
@@ -117,7 +122,7 @@ impl Turn {
         tokio::select! {
             biased;
             outcome = &mut sent => return outcome,
-            () = sleep_until(self.sent_by), if !self.shares.is_empty() => self.give_way(),
+            () = sleep_until(self.sent_by), if self.is_kept() => self.give_way(),
         }
         sent.await
     }
