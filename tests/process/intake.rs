@@ -61,3 +61,24 @@ fn requests_that_stop_halfway_hold_nobody_up_for_long_and_end_later() {
         assert!(client.reply().expect("SET").is_ok());
     }
 }
+
+#[test]
+fn when_clients_hold_too_much_those_that_have_stopped_sending_are_closed_and_no_writer() {
+    let _alone = alone();
+    let (cluster, value) = (Cluster::start_with(1, &FLAGS), vec![b'v'; 4 * VALUE_BYTES]);
+    let request = encode(&[b"SET", b"slow", &value[..VALUE_BYTES / 4]]);
+    let mut stalled: Vec<_> = (0..120).map(|_| cluster.client(0)).collect();
+    stalled.iter_mut().for_each(|client| client.send(&request[..60_000]).expect("the begin"));
+    let mut writer = cluster.client(0);
+    writer.patience(Duration::from_secs(30)).expect("a socket");
+    let mut write =
+        || assert!(writer.call_bytes(&[b"SET", b"quick", &value]).expect("it is not closed").is_ok());
+    write();
+    for client in &mut stalled {
+        // It may be closed by now.
+        let _ = client.send(&request[60_000..request.len() - 10]);
+        write();
+    }
+    let stats = writer.call("INFO stats").expect("INFO").text();
+    assert!(stats.contains("evicted_clients:") && !stats.contains("evicted_clients:0\r"), "{stats}");
+}

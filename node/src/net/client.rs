@@ -11,6 +11,7 @@ use std::sync::atomic::{
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use super::intake::LONG_REQUEST_BYTES;
 use super::outbox::{Appended, Frame, Limits, Outbox};
 use super::pubsub::Counts;
 use super::session::PortKind;
@@ -24,6 +25,8 @@ pub const NAME_BYTES_MAX: usize = 1024;
 
 /// A connection that is silent for so long gives its buffers back.
 pub(super) const BUFFERS_KEPT: Duration = Duration::from_secs(1);
+/// One that has sent nothing of a long request for so long has stalled.
+const STALLED: Duration = Duration::from_millis(20);
 
 /// What a client is at the moment, for the `flags` of `CLIENT LIST`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -212,6 +215,13 @@ impl Client {
         if has_buffers || rest != Rest::Not as u8 && timeout.is_some_and(|longest| silent >= longest) {
             self.wake();
         }
+    }
+
+    /// Has it stopped sending in the middle of a long request?
+    pub(super) fn is_stalled(&self, now: Tick) -> bool {
+        self.rest.load(Relaxed) != Rest::Not as u8
+            && self.query_bytes.load(Relaxed) > LONG_REQUEST_BYTES as u64
+            && now.since(self.last_used()) >= STALLED
     }
 
     /// When it last sent a command.

@@ -1,6 +1,6 @@
 //! Memory that clients hold: requests that are not whole yet, replies and messages that they do not read.
 //!
-//! For: telling it apart from what data takes, so that slow clients push no data out; closing those that hold most.
+//! For: telling it apart from what data takes, so that slow clients push no data out; closing some when all hold too much.
 //! Not here: the limit of a single client (`connection`, `outbox`), the memory limit of data (`store::limit`).
 
 use std::cmp::Reverse;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::clients::{Client, Flag};
 use crate::admin::stats::Counter;
+use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::node::Node;
 
@@ -39,8 +40,8 @@ impl Hoard {
                 }
             });
             self.held = clients.iter().map(|(bytes, _)| bytes).sum();
-            let closed =
-                allowed(limit, self.held, unexplained).map_or(0, |allowed| close_largest(clients, allowed));
+            let closed = allowed(limit, self.held, unexplained)
+                .map_or(0, |allowed| close_worst(clients, allowed, node.clock().now()));
             if closed > 0 {
                 tracing::warn!(
                     closed,
@@ -64,8 +65,11 @@ fn allowed(limit: u64, held: u64, unexplained: u64) -> Option<u64> {
     is_over.then(|| (u128::from(limit) * u128::from(held) / u128::from(taken)) as u64)
 }
 
-/// Closes those that hold most until the others hold no more than `limit`. How many.
-fn close_largest(mut clients: Vec<(u64, Arc<Client>)>, limit: u64) -> u64 {
+/// Closes clients until the others hold no more than `limit`. How many.
+///
+/// Those that have stalled go first: many of them would leave no room for one longer request that is coming quickly.
+/// Then those that hold most.
+fn close_worst(mut clients: Vec<(u64, Arc<Client>)>, limit: u64, now: Tick) -> u64 {
     // What a client that is closed still holds is about to be free.
     clients.retain(|(_, client)| !client.is_killed());
     let mut held: u64 = clients.iter().map(|(bytes, _)| bytes).sum();
@@ -73,7 +77,8 @@ fn close_largest(mut clients: Vec<(u64, Arc<Client>)>, limit: u64) -> u64 {
         return 0;
     }
     clients.retain(|(_, client)| !client.has_flag(Flag::NoEvict));
-    clients.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+    // Each is asked once: it may change meanwhile.
+    clients.sort_by_cached_key(|(bytes, client)| Reverse((client.is_stalled(now), *bytes)));
     let mut closed = 0;
     for (bytes, client) in clients {
         if held <= limit {
@@ -91,29 +96,48 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
-    use crate::env::Tick;
+    use crate::net::client::Rest;
     use crate::net::clients::{Place, Registry};
     use crate::net::session::PortKind;
 
+    /// Clients that hold so many bytes of requests, and were last heard at the beginning of time.
+    fn holding(bytes: &[usize]) -> Vec<Place> {
+        let (registry, address) = (Arc::new(Registry::default()), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let enter = |&bytes| {
+            let place =
+                registry.enter(address, address, PortKind::Client, Tick(0), 9).expect("there is room");
+            place.client.set_buffers(bytes, 0);
+            place
+        };
+        bytes.iter().map(enter).collect()
+    }
+
+    /// How many are closed for a limit at a time, and which are closed then.
+    fn close(places: &[Place], limit: u64, now: Tick) -> (u64, Vec<usize>) {
+        let all = places.iter().map(|place| (place.client.memory(), Arc::clone(&place.client))).collect();
+        (
+            close_worst(all, limit, now),
+            (0..places.len()).filter(|&at| places[at].client.is_killed()).collect(),
+        )
+    }
+
     #[test]
     fn those_that_hold_most_are_closed_first_and_no_more_than_needed() {
-        let registry = Arc::new(Registry::default());
-        let enter = |port: u16| {
-            let address = SocketAddr::from(([127, 0, 0, 1], port));
-            registry.enter(address, address, PortKind::Client, Tick(0), 9).expect("there is room")
-        };
-        let places: Vec<Place> = (1..=5).map(enter).collect();
-        for (place, bytes) in places.iter().zip([50, 10, 40, 30, 90]) {
-            place.client.set_buffers(bytes, 0);
-        }
+        let places = holding(&[50, 10, 40, 30, 90]);
         places[4].client.set_flag(Flag::NoEvict, true);
-        let all = || places.iter().map(|place| (place.client.memory(), Arc::clone(&place.client))).collect();
-        let closed = || places.iter().map(|place| place.client.is_killed()).collect::<Vec<_>>();
-        assert_eq!(close_largest(all(), 220), 0);
-        assert_eq!(close_largest(all(), 130), 2);
-        assert_eq!(closed(), [true, false, true, false, false]);
-        assert_eq!(close_largest(all(), 130), 0, "what closed ones hold does not count");
-        assert_eq!(close_largest(all(), 1), 2, "whoever may not be closed stays");
+        assert_eq!(close(&places, 220, Tick(0)), (0, vec![]));
+        assert_eq!(close(&places, 130, Tick(0)), (2, vec![0, 2]));
+        assert_eq!(close(&places, 130, Tick(0)).0, 0, "what closed ones hold does not count");
+        assert_eq!(close(&places, 1, Tick(0)), (2, vec![0, 1, 2, 3]), "whoever may not be closed stays");
+    }
+
+    #[test]
+    fn who_has_stalled_in_a_long_request_goes_before_who_sends_or_stands_in_line() {
+        let (places, now) = (holding(&[900_000, 800_000, 200_000, 100_000, 100]), Tick(1_000_000_000));
+        places[1..].iter().for_each(|place| place.client.set_rest(Rest::WithBuffers));
+        places[1].client.heard(now);
+        assert_eq!(close(&places, 1_900_000, now), (1, vec![2]));
+        assert_eq!(close(&places, 1_000_000, now), (2, vec![0, 2, 3]));
     }
 
     #[test]

@@ -16,6 +16,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
+/// A request of more is long, bytes.
+pub(super) const LONG_REQUEST_BYTES: usize = 64 << 10;
 /// The part of the memory limit that requests may take whose turn it is.
 const LIMIT_PART: u64 = 64;
 /// That budget is handed out in so many equal shares, so that it follows a limit that changes.

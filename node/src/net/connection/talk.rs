@@ -14,7 +14,7 @@ use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::client::{BUFFERS_KEPT, Rest};
 use crate::net::clients::Flag;
-use crate::net::intake::Turn;
+use crate::net::intake::{LONG_REQUEST_BYTES, Turn};
 use crate::net::large::write_all;
 
 /// A buffer that has grown beyond this is given back when it is empty.
@@ -127,7 +127,7 @@ impl Connection {
     /// Is a long request under way that has to stand in line? Who has not logged in gets no place there.
     fn needs_turn(&self) -> bool {
         let (known, _) = self.parser.extent();
-        known > KEPT_BUFFER_BYTES
+        known > LONG_REQUEST_BYTES
             && self.turn.as_ref().is_none_or(|turn| turn.is_outgrown(known))
             && self.node.live.maxmemory() > 0
             && self.session.authenticated
@@ -136,7 +136,7 @@ impl Connection {
     /// Waits until the rest of that request may be read, or something else is to be done.
     async fn begin_turn(&mut self) {
         let ((_, bytes), limit) = (self.parser.extent(), self.node.live.maxmemory());
-        if self.input.len() <= 2 * KEPT_BUFFER_BYTES {
+        if self.input.len() <= 2 * LONG_REQUEST_BYTES {
             // Hundreds may wait: none holds more than it has sent.
             self.input = BytesMut::from(&self.input[..]);
         }
