@@ -51,8 +51,10 @@ impl<'a> Row<'a> {
     /// Asks for the segments of all, then for their indexes, then for their entries.
     fn fetch(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) {
         let mut segments = [None; AT_ONCE];
-        for (((_, held), (_, position)), found) in self.0.iter().zip(wanted).zip(&mut segments) {
-            let Some(partition) = held else { continue };
+        for (at, ((_, position), found)) in wanted.iter().zip(&mut segments).enumerate() {
+            let Some(partition) = self.holder(at).and_then(|holder| self.0[holder].1.as_ref()) else {
+                continue;
+            };
             if are_written {
                 partition.fetch_for_effects();
             }
@@ -66,14 +68,18 @@ impl<'a> Row<'a> {
     /// The partition of a command, by its place in the row; `None` if somebody else holds it.
     #[inline]
     pub fn partition(&mut self, at: usize) -> Option<&mut Held<'a>> {
-        let holder = if self.0[at].1.is_some() {
-            at
-        } else {
-            // An earlier command of the row may be about the same one.
-            let id = self.0[at].0;
-            self.0[..at].iter().position(|(other, held)| *other == id && held.is_some())?
-        };
+        let holder = self.holder(at)?;
         self.0[holder].1.as_mut()
+    }
+
+    /// Which command holds the partition of this one: itself, or an earlier one, as with keys of one hash tag.
+    #[inline]
+    fn holder(&self, at: usize) -> Option<usize> {
+        let (id, held) = &self.0[at];
+        if held.is_some() {
+            return Some(at);
+        }
+        self.0[..at].iter().position(|(other, held)| other == id && held.is_some())
     }
 }
 
