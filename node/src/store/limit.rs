@@ -32,6 +32,7 @@ use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
 
 use self::here::Here;
+pub use self::pages::choose_pages;
 use self::peers::Peers;
 use self::shares::Shares;
 use self::swell::Swell;

@@ -1,43 +1,59 @@
-//! Pages of 2 MiB, only while the node grows and is far from its limit.
+//! Pages of 2 MiB, only while the node is far from its limit, and grows or has given nothing back.
 //!
 //! For: keeping what was given back to the system from becoming resident again. Linux makes a whole large page of any of
 //! which a little is used (`khugepaged`), also in a process that does nothing. Those that exist stay.
 //! Not here: giving memory back (`allocator`), when it is looked at (`watch`).
 
+use std::sync::LazyLock;
+
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+
+use crate::admin::process;
 
 /// Far from the limit is so many bytes below it: what can be written between two looks.
 const FAR_BYTES: u64 = 128 << 20;
 /// A node has shrunk when this part of the most that it had is gone.
 const SHRUNK_PART: u64 = 16;
+/// It has given memory back when this part of the most that was resident is not any more.
+const GIVEN_PART: u64 = 64;
+/// It grows while so many bytes of data come between two looks.
+const GROWTH_BYTES: u64 = 256 << 10;
 
+/// Whoever started the process has not turned them off.
+static ARE_ALLOWED: LazyLock<bool> =
+    LazyLock::new(|| !cfg!(feature = "sim") && transparent_huge_pages_are_disabled() == Ok(false));
+
+/// To be called before threads begin, with the limit in bytes. What these touch first would take 11 MB more in large pages.
+pub fn choose_pages(limit: u64) {
+    LargePages::default().follow(0, 0, process::resident_bytes(), limit);
+}
+
+#[derive(Default)]
 pub(super) struct LargePages {
-    /// Whoever started the process has not turned them off.
-    are_allowed: bool,
     /// The most that short allocations have taken, bytes; long ones never have large pages.
     short_peak: u64,
+    /// The most that was resident beside long allocations, bytes.
+    resident_peak: u64,
 }
 
 impl LargePages {
-    pub(super) fn new() -> Self {
-        Self {
-            are_allowed: !cfg!(feature = "sim") && transparent_huge_pages_are_disabled() == Ok(false),
-            short_peak: 0,
+    /// Turns them on or off. All figures are bytes: of data, of long allocations, resident, and the limit, 0 being none.
+    pub(super) fn follow(&mut self, data: u64, long: u64, resident: u64, limit: u64) {
+        if *ARE_ALLOWED {
+            // A system that refuses goes on as it was.
+            let _ = disable_transparent_huge_pages(!self.are_wanted(data, long, resident, limit));
         }
     }
 
-    /// Turns them on or off. All figures are bytes: of data in short allocations, resident, and the limit, 0 being none.
-    pub(super) fn follow(&mut self, short: u64, resident: u64, limit: u64) {
-        if self.are_allowed {
-            self.are_allowed =
-                disable_transparent_huge_pages(!self.are_wanted(short, resident, limit)).is_ok();
-        }
-    }
-
-    fn are_wanted(&mut self, short: u64, resident: u64, limit: u64) -> bool {
-        self.short_peak = self.short_peak.max(short);
-        let gone = self.short_peak - short;
-        gone <= self.short_peak / SHRUNK_PART && (limit == 0 || resident + FAR_BYTES < limit)
+    fn are_wanted(&mut self, data: u64, long: u64, resident: u64, limit: u64) -> bool {
+        let is_far = limit == 0 || resident + FAR_BYTES < limit;
+        let (short, resident) = (data.saturating_sub(long), resident.saturating_sub(long));
+        let grows = short >= self.short_peak + GROWTH_BYTES;
+        (self.short_peak, self.resident_peak) =
+            (self.short_peak.max(short), self.resident_peak.max(resident));
+        let has_shrunk = self.short_peak - short > self.short_peak / SHRUNK_PART;
+        let has_given = self.resident_peak - resident > self.resident_peak / GIVEN_PART;
+        is_far && (grows || !has_shrunk && !has_given)
     }
 }
 
@@ -47,10 +63,22 @@ mod tests {
 
     #[test]
     fn not_near_the_limit_nor_until_what_was_given_back_is_needed_again() {
-        let (mut pages, much) = (LargePages::new(), 1 << 30);
-        assert!(pages.are_wanted(much, much, 0) && pages.are_wanted(much, much, 2 * much));
-        assert!(!pages.are_wanted(much, much, much + FAR_BYTES));
-        assert!(!pages.are_wanted(much / 2, much / 2, 0));
-        assert!(pages.are_wanted(much - 1, much, 0));
+        let (mut pages, much) = (LargePages::default(), 1 << 30);
+        assert!(pages.are_wanted(much, 0, much, 0) && pages.are_wanted(much, 0, much, 2 * much));
+        assert!(!pages.are_wanted(much, 0, much, much + FAR_BYTES));
+        assert!(!pages.are_wanted(much / 2, 0, much / 2, 0));
+        assert!(pages.are_wanted(much - 1, 0, much, 0));
+    }
+
+    #[test]
+    fn after_gaps_were_given_back_only_while_it_grows() {
+        let (mut pages, much) = (LargePages::default(), 1 << 30);
+        assert!(pages.are_wanted(much, 0, much + much / 4, 0));
+        assert!(!pages.are_wanted(much, 0, much + much / 8, 0));
+        assert!(pages.are_wanted(much + GROWTH_BYTES, 0, much + much / 8, 0));
+        assert!(
+            !pages.are_wanted(2 * much + GROWTH_BYTES, much, 2 * much + much / 8, 0),
+            "long ones fill no gap"
+        );
     }
 }

@@ -82,7 +82,7 @@ impl Watch {
             held: 0,
             losses: VecDeque::with_capacity(LOOKS),
             tidy: Again::new(now),
-            pages: LargePages::new(),
+            pages: LargePages::default(),
             weighed: Tick::default(),
             at_ease: now,
         }
@@ -114,7 +114,7 @@ impl Watch {
         if self.held <= data.max(DATA_MIN) / HELD_PART {
             node.limit.learn(resident.saturating_sub(self.held), data, &mut self.losses);
         }
-        self.pages.follow(data.saturating_sub(allocator::long_bytes()), resident, node.live.maxmemory());
+        self.pages.follow(data, allocator::long_bytes(), resident, node.live.maxmemory());
         allocator::purge_soon(is_swollen);
         let over = resident.saturating_sub(self.held + node.limit.base.load(Relaxed) + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
