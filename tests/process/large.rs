@@ -219,3 +219,29 @@ fn a_large_collection_is_read_as_of_one_moment() {
         assert!(seen.len() > 1, "it was written meanwhile");
     });
 }
+
+#[test]
+fn long_items_of_hashes_and_lists_pass_through_any_node_and_survive_their_primary() {
+    let mut cluster = Cluster::start(3);
+    let long =
+        |seed: usize, bytes: usize| (0..bytes).map(|at| ((at + seed) % 251) as u8).collect::<Vec<u8>>();
+    // Most of a request, one of several in it, and just long enough to be held.
+    let values = [long(0, 3 << 20), long(1, 1 << 20), long(2, 64 << 10)];
+    let primary = cluster.primary_of("{long}");
+    let mut client = cluster.client((primary + 1) % 3);
+    let [a, b, c] = [&values[0][..], &values[1], &values[2]];
+    for (words, count) in [
+        (&[&b"HSET"[..], b"{long}hash", b"a", a, b"b", b, b"c", c][..], 3),
+        (&[b"RPUSH", b"{long}from", c, b, a, b"short"], 4),
+    ] {
+        assert_eq!(client.call_bytes(words).expect("a reply"), Reply::Integer(count));
+    }
+    let bulks = || values.iter().cloned().map(Reply::Bulk);
+    for moved in bulks().rev() {
+        assert!(client.call("LMOVE {long}from {long}to LEFT LEFT").expect("LMOVE") == moved);
+    }
+    cluster.kill(primary);
+    for command in ["HVALS {long}hash", "LRANGE {long}to 0 -1"] {
+        assert!(client.call(command).expect("a reply").items().iter().cloned().eq(bulks()), "{command}");
+    }
+}

@@ -182,11 +182,6 @@ pub fn ping(args: Args<'_>, reply: &mut ReplyWriter<'_>) {
     }
 }
 
-/// `ECHO message`.
-pub fn echo(args: Args<'_>, reply: &mut ReplyWriter<'_>) {
-    if args.len() == 2 { reply.bulk(&args[1]) } else { wrong_arity("echo", reply) }
-}
-
 /// `SELECT index`: there are `databases`, one on the cluster port.
 pub fn select(
     args: Args<'_>,
@@ -409,7 +404,6 @@ mod tests {
         assert_eq!(answer("ping", Resp2, ping), "+PONG\r\n");
         assert_eq!(answer("ping x", Resp2, ping), "$1\r\nx\r\n");
         assert_eq!(answer("ping a b", Resp2, ping), "-ERR wrong number of arguments for 'ping' command\r\n");
-        assert_eq!(answer("echo hi", Resp2, echo), "$2\r\nhi\r\n");
         let place = place();
         let mut session = Session::new(1, PortKind::Cluster, &gate("", &[]));
         answer("readonly", Resp2, |args, reply| read_only(args, &mut session, &place.client, true, reply));

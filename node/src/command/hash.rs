@@ -7,11 +7,11 @@
 use korum_protocol::limits::BULK_BYTES_MAX;
 
 use super::args::{integer, wrong_number};
-use super::scan::{ScanOptions, cursor, reply_head};
+use super::scan::{self, reply_head};
 use super::string::REPLY_TOO_LARGE;
 use super::string::float::LongDouble;
-use super::{Call, Stop};
-use crate::store::{Change, Classes, Hash, HashChange, HashRef, Kind, integer as text};
+use super::{Call, Stop, reply_item};
+use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, integer as text};
 
 mod field_deadline;
 mod value_deadline;
@@ -81,10 +81,7 @@ pub fn hget(call: &mut Call<'_>) {
     call.answer(|call| {
         let (place, field) = (call.place(1), call.arg(2));
         let (hash, reply) = call.read_beside::<Hash>(place)?;
-        match hash.and_then(|hash| hash.get(field)) {
-            Some(value) => reply.bulk(value),
-            None => reply.null(),
-        }
+        reply_item(reply, hash.and_then(|hash| hash.item(field)));
         Ok(())
     });
 }
@@ -101,10 +98,7 @@ pub fn hmget(call: &mut Call<'_>) {
                 reply.take_back(start);
                 return Err(REPLY_TOO_LARGE.into());
             }
-            match hash.and_then(|hash| hash.get(&args[index])) {
-                Some(value) => reply.bulk(value),
-                None => reply.null(),
-            }
+            reply_item(reply, hash.and_then(|hash| hash.item(&args[index])));
         }
         Ok(())
     });
@@ -118,9 +112,9 @@ pub fn hgetall(call: &mut Call<'_>) {
         let count = hash.found.map_or(0, HashRef::len);
         hash.answer(count, move |hash, reply| {
             reply.map(count);
-            for (field, value) in hash.into_iter().flat_map(HashRef::iter) {
+            for (field, value) in hash.into_iter().flat_map(HashRef::items) {
                 reply.bulk(field);
-                reply.bulk(value);
+                reply_item(reply, value);
             }
         });
         Ok(())
@@ -129,7 +123,7 @@ pub fn hgetall(call: &mut Call<'_>) {
 
 /// `HKEYS key`
 pub fn hkeys(call: &mut Call<'_>) {
-    list(call, |(field, _)| field);
+    list(call, |(field, _)| Item::Plain(field));
 }
 
 /// `HVALS key`
@@ -138,7 +132,7 @@ pub fn hvals(call: &mut Call<'_>) {
 }
 
 /// Takes a field or its value from the two.
-type Part = for<'h> fn((&'h [u8], &'h [u8])) -> &'h [u8];
+type Part = for<'h> fn((&'h [u8], Item<'h>)) -> Item<'h>;
 
 fn list(call: &mut Call<'_>, part: Part) {
     call.answer(|call| {
@@ -147,7 +141,7 @@ fn list(call: &mut Call<'_>, part: Part) {
         let count = hash.found.map_or(0, HashRef::len);
         hash.answer(count, move |hash, reply| {
             reply.array(count);
-            hash.into_iter().flat_map(HashRef::iter).for_each(|pair| reply.bulk(part(pair)));
+            hash.into_iter().flat_map(HashRef::items).for_each(|pair| reply_item(reply, part(pair)));
         });
         Ok(())
     });
@@ -256,15 +250,7 @@ pub fn hincrbyfloat(call: &mut Call<'_>) {
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 pub fn hscan(call: &mut Call<'_>) {
-    call.answer(|call| {
-        cursor(&call.args)?;
-        let (place, args) = (call.place(1), call.args);
-        let (hash, reply) = call.read_beside::<Hash>(place)?;
-        let Some(hash) = hash else {
-            reply_head(reply, 0, 0);
-            return Ok(());
-        };
-        let options = ScanOptions::parse(&args)?;
+    scan::walk::<Hash>(call, |hash, options, reply| {
         let scan = hash.scan(options.cursor, options.count);
         let pairs = scan.indexes.filter_map(|index| hash.scanned(index));
         let found: Vec<_> = pairs.filter(|(field, _)| options.wants(field)).collect();
@@ -273,9 +259,8 @@ pub fn hscan(call: &mut Call<'_>) {
         for (field, value) in found {
             reply.bulk(field);
             if !options.no_values {
-                reply.bulk(value);
+                reply_item(reply, value);
             }
         }
-        Ok(())
     });
 }

@@ -141,6 +141,12 @@ mod tests {
             "ZUNION 2 z s",
             "ZINTER 2 z s WEIGHTS 2 3 WITHSCORES",
             "ZDIFF 2 z u",
+            "HSCAN h 0 COUNT 4500",
+            "SSCAN s 0 COUNT 9999 MATCH *",
+            "ZSCAN z 4900 COUNT 4500",
+            "HRANDFIELD h 5000 WITHVALUES",
+            "SRANDMEMBER s 5000",
+            "ZRANDMEMBER z 6000",
         ] {
             bench.puts_off = true;
             let later = bench.words(command);

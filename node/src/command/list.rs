@@ -9,9 +9,9 @@ use korum_protocol::resp::ReplyWriter;
 
 use super::args::{integer, is, wrong_number};
 use super::string::REPLY_TOO_LARGE;
-use super::{Call, SYNTAX_ERROR, Stop};
+use super::{Call, SYNTAX_ERROR, Stop, reply_item};
 use crate::store::keyspace::Place;
-use crate::store::{Change, Classes, Kind, List, ListChange, ListRef};
+use crate::store::{Change, Classes, Item, Kind, List, ListChange, ListRef};
 
 mod blocking;
 mod position;
@@ -69,10 +69,10 @@ impl End {
         if self == Self::Front { "lpop" } else { "rpop" }
     }
 
-    fn item(self, list: ListRef<'_>) -> Option<&[u8]> {
+    fn item(self, list: ListRef<'_>) -> Option<Item<'_>> {
         match self {
-            Self::Front => list.get(0),
-            Self::Back => list.get(list.len().wrapping_sub(1)),
+            Self::Front => list.item(0),
+            Self::Back => list.item(list.len().wrapping_sub(1)),
         }
     }
 }
@@ -137,7 +137,7 @@ fn pop(call: &mut Call<'_>, end: End, command: &str) {
             (None, None) => reply.null(),
             (None, Some(_)) => reply.null_array(),
             (Some(list), None) => {
-                reply.bulk(end.item(list).unwrap_or_default());
+                reply_item(reply, end.item(list));
                 take_one(call, place, end);
             }
             (Some(_), Some(count)) => take_out(call, place, end, count)?,
@@ -164,8 +164,8 @@ fn take_out(call: &mut Call<'_>, place: Place<'_>, end: End, count: usize) -> Re
     let Some(list) = list else { return Ok(()) };
     let count = count.min(list.len());
     match end {
-        End::Front => reply_items(reply, count, list.iter())?,
-        End::Back => reply_items(reply, count, list.iter().rev())?,
+        End::Front => reply_items(reply, count, list.items())?,
+        End::Back => reply_items(reply, count, list.items().rev())?,
     }
     if count == list.len() {
         // Not piece by piece: what is large is dropped where nobody waits.
@@ -183,7 +183,7 @@ fn take_out(call: &mut Call<'_>, place: Place<'_>, end: End, count: usize) -> Re
 fn reply_items<'l>(
     reply: &mut ReplyWriter<'_>,
     count: usize,
-    items: impl Iterator<Item = &'l [u8]>,
+    items: impl Iterator<Item = Item<'l>>,
 ) -> Result<(), Stop> {
     let start = reply.mark();
     reply.array(count);
@@ -192,7 +192,7 @@ fn reply_items<'l>(
             reply.take_back(start);
             return Err(REPLY_TOO_LARGE.into());
         }
-        reply.bulk(item);
+        reply_item(reply, item);
     }
     Ok(())
 }
@@ -228,7 +228,7 @@ pub fn lrange(call: &mut Call<'_>) {
         let list = call.read_whole::<List>(place)?;
         let (start, count) = range(start, stop, list.found.map_or(0, ListRef::len));
         list.answer(count, move |list, reply| {
-            let items = list.into_iter().flat_map(|list| list.iter_from(start));
+            let items = list.into_iter().flat_map(|list| list.items_from(start));
             if let Err(text) = reply_items(reply, count, items) {
                 reply.error(&text);
             }
@@ -246,10 +246,7 @@ pub fn lindex(call: &mut Call<'_>) {
             reply.null();
             return Ok(());
         };
-        match place_of(integer(index)?, list.len()).and_then(|index| list.get(index)) {
-            Some(item) => reply.bulk(item),
-            None => reply.null(),
-        }
+        reply_item(reply, place_of(integer(index)?, list.len()).and_then(|index| list.item(index)));
         Ok(())
     });
 }

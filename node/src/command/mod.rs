@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
@@ -17,7 +18,7 @@ use crate::replication::effect::Effects;
 use crate::script::Scripts;
 use crate::store::keyspace::{Keyspace, Place, seconds};
 use crate::store::{
-    Change, Classes, Collection, EntryRef, Garbage, Kind, Open, Source, StringRef, StringValue, Value,
+    Change, Classes, Collection, EntryRef, Garbage, Item, Kind, Open, Source, StringRef, StringValue, Value,
     ValueRef,
 };
 
@@ -65,6 +66,8 @@ pub mod tracking;
 mod databases_tests;
 #[cfg(test)]
 mod events_tests;
+#[cfg(test)]
+mod long_items_tests;
 #[cfg(test)]
 mod no_divergence;
 #[cfg(test)]
@@ -246,10 +249,10 @@ impl<'a> Call<'a> {
     /// created; one that becomes empty is removed.
     fn edit<R>(&mut self, place: Place<'_>, kind: Kind, edit: impl FnOnce(&mut Edit<'_, '_>) -> R) -> R {
         let is_new = self.effects.notices.wants(Classes::NEW) && !self.keyspace.contains(place.key);
-        let (effects, mut garbage) = (&mut *self.effects, Garbage::default());
+        let (effects, source, mut garbage) = (&mut *self.effects, self.source, Garbage::default());
         self.keyspace.tick(seconds(self.now_ms));
         let result = self.keyspace.open_collection(place, kind, &mut garbage, |open| {
-            edit(&mut Edit { open, effects, place, is_new })
+            edit(&mut Edit { open, effects, source, place, is_new })
         });
         self.effects.garbage_mut().absorb(&mut garbage);
         result
@@ -300,6 +303,7 @@ impl<'a> Call<'a> {
 struct Edit<'e, 'o> {
     open: &'e mut Open<'o>,
     effects: &'e mut Effects,
+    source: &'e Source,
     place: Place<'e>,
     is_new: bool,
 }
@@ -311,11 +315,19 @@ impl Edit<'_, '_> {
     }
 
     fn change(&mut self, change: Change<'_>) {
+        self.change_held(change, change.long_item().map(|item| self.source.keep(item)));
+    }
+
+    /// The same, where its [`Change::long_item`] is `held` already.
+    fn change_held(&mut self, change: Change<'_>, held: Option<Bytes>) {
         if std::mem::take(&mut self.is_new) {
             self.effects.notices.add(Classes::NEW, "new", self.place.key);
         }
-        self.open.change(&change);
-        self.effects.change(self.place, change);
+        self.open.change(&change, held.as_ref());
+        match held {
+            Some(item) => self.effects.change_held(self.place, change, item),
+            None => self.effects.change(self.place, change),
+        }
     }
 }
 
@@ -332,6 +344,16 @@ fn reply_long_string(call: &mut Call<'_>, place: Place<'_>) {
     match call.keyspace.share(place) {
         Some(string) => call.reply.bulk_held(&string),
         None => unreachable!("a long string was just found there"),
+    }
+}
+
+/// Writes an item as a bulk string, or that there is none.
+#[inline]
+fn reply_item<'i>(reply: &mut ReplyWriter<'_>, item: impl Into<Option<Item<'i>>>) {
+    match item.into() {
+        Some(Item::Plain(bytes)) => reply.bulk(bytes),
+        Some(Item::Held(bytes)) => reply.bulk_held(bytes),
+        None => reply.null(),
     }
 }
 

@@ -4,16 +4,25 @@
 //! Not here: the collections.
 
 use korum_protocol::limits::BULK_BYTES_MAX;
-use rand::RngExt;
+use korum_protocol::resp::ReplyWriter;
 use rand::seq::index;
+use rand::{RngExt, SeedableRng};
 
 use super::args::{NOT_AN_INTEGER, is};
-use super::{SYNTAX_ERROR, Stop};
+use super::string::REPLY_TOO_LARGE;
+use super::{Call, SYNTAX_ERROR, Stop};
 use crate::env::random::Random;
-use crate::store::integer;
+use crate::store::{Collection, integer};
 
-/// Items that are picked anew, for one command: some ten milliseconds, for which the partition waits.
+/// Items that are picked anew, for one command: some ten milliseconds.
 const REPEATED_MAX: usize = 1 << 20;
+
+/// Opens the answer of a command without a count: nothing stands before its one item.
+pub(super) fn open_one(size: usize, reply: &mut ReplyWriter<'_>) {
+    if size == 0 {
+        reply.null();
+    }
+}
 
 /// How many items are asked for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,9 +79,38 @@ impl Sample {
     /// Whether so many items cannot be answered, whatever they are: different ones take at least six bytes each, and
     /// repeated ones cost whoever asks nothing.
     #[must_use]
-    pub fn is_too_large(self, len: usize) -> bool {
+    fn is_too_large(self, len: usize) -> bool {
         let most = if matches!(self, Self::Repeated(_)) { REPEATED_MAX } else { BULK_BYTES_MAX / 6 };
         self.size(len) > most
+    }
+
+    /// Answers with items of the collection at argument 1, later if they are very many. `open` is told how many come, also
+    /// if there is no collection; `item` writes the one with an index.
+    pub(super) fn answer<C: Collection + Send + 'static>(
+        self,
+        call: &mut Call<'_>,
+        open: impl FnOnce(usize, &mut ReplyWriter<'_>) + Send + 'static,
+        item: impl Fn(C::Ref<'_>, usize, &mut ReplyWriter<'_>) + Send + 'static,
+    ) -> Result<(), Stop> {
+        let (place, mut random) = (call.place(1), Random::from_rng(call.random));
+        let collection = call.read_whole::<C>(place)?;
+        let len = collection.found.map_or(0, C::count);
+        if self.is_too_large(len) {
+            return Err(REPLY_TOO_LARGE.into());
+        }
+        collection.answer(self.size(len), move |found, reply| {
+            let start = reply.mark();
+            open(self.size(len), reply);
+            let Some(found) = found else { return };
+            for index in self.indexes(len, &mut random) {
+                if reply.written_since(start) > BULK_BYTES_MAX {
+                    reply.take_back(start);
+                    return reply.error(REPLY_TOO_LARGE);
+                }
+                item(found, index, reply);
+            }
+        });
+        Ok(())
     }
 
     /// Indexes below `len`, in no particular order.
@@ -90,8 +128,6 @@ impl Sample {
 
 #[cfg(test)]
 mod tests {
-    use rand::SeedableRng;
-
     use super::*;
     use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! The options of the walks over a collection.
+//! The walks over a collection.
 //!
 //! For: `HSCAN SSCAN ZSCAN key cursor [MATCH pattern] [COUNT count]`.
 //! Not here: the walk (`store::collection::Scan`), `SCAN` over keys (`partition`).
@@ -7,18 +7,19 @@ use korum_protocol::command::glob;
 use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::args::{integer, is};
-use super::{SYNTAX_ERROR, Stop};
+use super::{Call, SYNTAX_ERROR, Stop};
+use crate::store::Collection;
 
 /// What such a command asks for.
-#[derive(Clone, Copy, Debug)]
-pub struct ScanOptions<'a> {
+#[derive(Debug)]
+pub struct ScanOptions {
     /// Where to go on.
     pub cursor: u64,
     /// About how many items to look at.
     pub count: usize,
     /// `NOVALUES` of `HSCAN`: fields only.
     pub no_values: bool,
-    pattern: Option<&'a [u8]>,
+    pattern: Option<Box<[u8]>>,
 }
 
 /// Reads the cursor, argument 2; no digits are a zero. As in Redis, that comes before the key is looked up, and the
@@ -26,7 +27,7 @@ pub struct ScanOptions<'a> {
 ///
 /// # Errors
 /// With Redis' text.
-pub fn cursor(args: &Args<'_>) -> Result<u64, Stop> {
+fn cursor(args: &Args<'_>) -> Result<u64, Stop> {
     match args.get(2) {
         Some(b"") => Ok(0),
         text => text
@@ -35,19 +36,19 @@ pub fn cursor(args: &Args<'_>) -> Result<u64, Stop> {
     }
 }
 
-impl<'a> ScanOptions<'a> {
+impl ScanOptions {
     /// Reads cursor and options, from argument 2 on.
     ///
     /// # Errors
     /// With Redis' texts.
-    pub fn parse(args: &Args<'a>) -> Result<Self, Stop> {
+    fn parse(args: &Args<'_>) -> Result<Self, Stop> {
         let cursor = cursor(args)?;
         let mut options = Self { cursor, count: 10, no_values: false, pattern: None };
         let is_hash = args.get(0).is_some_and(|name| is(name, "hscan"));
         let mut index = 3;
         while let Some(option) = args.get(index) {
             match args.get(index + 1) {
-                Some(pattern) if is(option, "match") => options.pattern = Some(pattern),
+                Some(pattern) if is(option, "match") => options.pattern = Some(pattern.into()),
                 Some(count) if is(option, "count") => {
                     let count = integer(count)?;
                     options.count =
@@ -67,8 +68,29 @@ impl<'a> ScanOptions<'a> {
     /// Whether an item is asked for.
     #[must_use]
     pub fn wants(&self, item: &[u8]) -> bool {
-        self.pattern.is_none_or(|pattern| glob::matches(pattern, item))
+        self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, item))
     }
+}
+
+/// Runs such a command: `step` answers it from a collection that is there, later if very many items are asked for.
+pub(super) fn walk<C: Collection + Send + 'static>(
+    call: &mut Call<'_>,
+    step: impl FnOnce(C::Ref<'_>, &ScanOptions, &mut ReplyWriter<'_>) + Send + 'static,
+) {
+    call.answer(|call| {
+        cursor(&call.args)?;
+        let (place, args) = (call.place(1), call.args);
+        let collection = call.read_whole::<C>(place)?;
+        let Some(found) = collection.found else {
+            reply_head(collection.reply, 0, 0);
+            return Ok(());
+        };
+        let options = ScanOptions::parse(&args)?;
+        collection.answer(options.count.min(C::count(found)), move |found, reply| {
+            step(found.expect("it was there"), &options, reply);
+        });
+        Ok(())
+    });
 }
 
 /// Opens the answer: the cursor, and an array of `items`, which the caller writes next.

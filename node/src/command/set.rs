@@ -4,7 +4,7 @@
 //! Not here: how a set is kept (`store::set`).
 //! Next: `random` picks by chance, `algebra` puts several sets together.
 
-use super::scan::{ScanOptions, cursor, reply_head};
+use super::scan::{self, reply_head};
 use super::{Call, reply_string};
 use crate::store::{Change, Classes, Kind, Set, SetChange, SetRef};
 
@@ -124,20 +124,11 @@ pub fn smove(call: &mut Call<'_>) {
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 pub fn sscan(call: &mut Call<'_>) {
-    call.answer(|call| {
-        cursor(&call.args)?;
-        let (place, args) = (call.place(1), call.args);
-        let (set, reply) = call.read_beside::<Set>(place)?;
-        let Some(set) = set else {
-            reply_head(reply, 0, 0);
-            return Ok(());
-        };
-        let options = ScanOptions::parse(&args)?;
+    scan::walk::<Set>(call, |set, options, reply| {
         let scan = set.scan(options.cursor, options.count);
         let members = scan.indexes.filter_map(|index| set.nth(index));
         let found: Vec<_> = members.filter(|member| options.wants(&member.bytes())).collect();
         reply_head(reply, scan.next, found.len());
         found.into_iter().for_each(|member| reply_string(reply, member));
-        Ok(())
     });
 }

@@ -8,7 +8,7 @@
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use super::args::{is, wrong_number};
-use super::scan::{ScanOptions, cursor, reply_head};
+use super::scan::{self, reply_head};
 use super::{Call, SYNTAX_ERROR};
 use crate::store::{Change, Classes, Kind, Score, SortedSet, SortedSetChange, SortedSetRef};
 
@@ -133,15 +133,7 @@ fn rank(call: &mut Call<'_>, command: &str, count: fn(usize, usize) -> usize) {
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub fn zscan(call: &mut Call<'_>) {
-    call.answer(|call| {
-        cursor(&call.args)?;
-        let (place, args) = (call.place(1), call.args);
-        let (set, reply) = call.read_beside::<SortedSet>(place)?;
-        let Some(set) = set else {
-            reply_head(reply, 0, 0);
-            return Ok(());
-        };
-        let options = ScanOptions::parse(&args)?;
+    scan::walk::<SortedSet>(call, |set, options, reply| {
         let scan = set.scan(options.cursor, options.count);
         let pairs = scan.indexes.filter_map(|index| set.nth(index));
         let found: Vec<_> = pairs.filter(|(member, _)| options.wants(member)).collect();
@@ -151,7 +143,6 @@ pub fn zscan(call: &mut Call<'_>) {
             // Text in both versions.
             reply.bulk(number::text(score.get()).as_bytes());
         }
-        Ok(())
     });
 }
 

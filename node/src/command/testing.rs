@@ -33,6 +33,8 @@ pub struct Bench {
     /// Whether answers may be put off, and whether the last one was.
     pub puts_off: bool,
     pub has_put_off: bool,
+    /// Bytes that it copied into its answer and its effects.
+    pub copied: usize,
 }
 
 impl Bench {
@@ -48,6 +50,7 @@ impl Bench {
             notices: Vec::new(),
             puts_off: true,
             has_put_off: false,
+            copied: 0,
         }
     }
 
@@ -93,6 +96,7 @@ impl Bench {
         if let Some(later) = later {
             out.append(&later.write());
         }
+        self.copied = out.copied().len() + effects.rope().copied().len();
         self.count = effects.count();
         self.notices = effects.notices.take().1;
         for (position, bytes) in effects.iter() {

@@ -72,6 +72,10 @@ pub fn run(
         // What has come before stands before the reply, in the protocol that may end here.
         batch.take_messages(asker);
     }
+    if spec.id == CommandId::Echo {
+        let message = batch.means.source.lend(&args[1]);
+        return batch.reply(caller.version).bulk_held(&message);
+    }
     let mut reply = batch.reply(caller.version);
     answer(node, view, spec, args, asker, &mut reply);
 }
@@ -90,7 +94,6 @@ fn answer(
             pubsub::ping(args, reply);
         }
         CommandId::Ping => connection::ping(args, reply),
-        CommandId::Echo => connection::echo(args, reply),
         CommandId::Hello => {
             let refused = connection::hello(args, session, me, &node.gate(), reply);
             note_refused(node, me, refused, "HELLO");

@@ -148,10 +148,14 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Vec<&'a [u8]> {
     };
     let mut strings = Vec::new();
     while let Ok(effect) = Effect::decode(&mut bytes) {
-        if let Effect::Set { value: ValueRef::String(StringRef::Bytes(string)), .. } = effect
-            && string.len() >= HELD_BYTES_MIN
-        {
-            strings.push(string);
+        match effect {
+            Effect::Set { value: ValueRef::String(StringRef::Bytes(string)), .. }
+                if string.len() >= HELD_BYTES_MIN =>
+            {
+                strings.push(string);
+            }
+            Effect::Change { change, .. } => strings.extend(change.long_item()),
+            _ => {}
         }
     }
     strings

@@ -226,7 +226,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         let mut reply = ReplyWriter::new(out, version);
         match spec.id {
             CommandId::Ping => connection::ping(args, &mut reply),
-            CommandId::Echo => connection::echo(args, &mut reply),
+            CommandId::Echo => reply.bulk(&args[1]),
             // The moment at which the script began, so that it does not change under it.
             CommandId::Time => server::time(args, self.call.now_ms * 1000, &mut reply),
             CommandId::Publish => {

@@ -51,7 +51,12 @@ impl Keyspace {
                     self.put_value(place, value, deadline_ms, garbage);
                 }
             }
-            Effect::Change { change, .. } => self.change_collection(place, &change, garbage),
+            Effect::Change { change, .. } => {
+                let held = change.long_item().map(|item| source.keep(item));
+                self.open_collection(place, change.kind(), garbage, |open| {
+                    open.change(&change, held.as_ref())
+                });
+            }
             Effect::Delete { .. } | Effect::Clear | Effect::ClearRoom { .. } | Effect::ClearPart { .. } => {
                 self.remove(place, garbage);
             }

@@ -1,7 +1,7 @@
 //! Byte strings in a row of packed blocks.
 //!
 //! For: long lists: both ends at once, the middle by walking over blocks.
-//! Not here: short lists (`packed`), what lists are for (`list`).
+//! Not here: short lists (`packed`), one block (`block`), what lists are for (`list`).
 //!
 //! A block takes 8 KiB at most, or a single longer item. No block is empty. What moves when something is put in or
 //! taken out is at most a block, and the row of blocks, which has a pointer for each.
@@ -9,7 +9,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::block::{Block, BlockRef};
 use super::gather::{Mover, Pieces};
+use super::item::Item;
 use super::packed::{Packed, item_bytes};
 
 /// Most bytes of the items of one block: Redis' default (`list-max-listpack-size -2`). Large enough that the row is
@@ -22,7 +24,7 @@ const MERGED_BYTES: usize = BLOCK_BYTES * 3 / 4;
 /// A sequence of byte strings. A clone shares blocks with the original, as long as neither changes them.
 #[derive(Clone, Debug, Default)]
 pub struct Blocks {
-    row: VecDeque<Arc<Packed>>,
+    row: VecDeque<Arc<Block>>,
     /// Number of items.
     len: usize,
     /// Bytes of all items.
@@ -35,7 +37,7 @@ impl From<Packed> for Blocks {
     fn from(block: Packed) -> Self {
         let mut blocks = Self::default();
         if !block.is_empty() {
-            blocks.put_block(0, block);
+            blocks.put_block(0, block.into());
         }
         blocks
     }
@@ -58,21 +60,21 @@ impl Blocks {
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
         self.heap
-            + self.row.len() * size_of::<(Packed, [usize; 2])>()
+            + self.row.len() * size_of::<(Block, [usize; 2])>()
             + self.row.capacity() * size_of::<usize>()
     }
 
     /// The blocks, in order.
     #[must_use]
-    pub fn row(&self) -> impl DoubleEndedIterator<Item = &Packed> {
-        self.row.iter().map(|block| &**block)
+    pub(super) fn row(&self) -> impl DoubleEndedIterator<Item = BlockRef<'_>> {
+        self.row.iter().map(|block| Block::as_ref(block))
     }
 
-    /// All items in one block.
+    /// All items, of which none is long, in one block.
     #[must_use]
     pub fn to_packed(&self) -> Packed {
         let mut all = Packed::default();
-        self.row.iter().for_each(|block| all.append(block));
+        self.row.iter().for_each(|block| all.append(&block.packed));
         all
     }
 
@@ -101,13 +103,13 @@ impl Blocks {
 
     /// The item with this index.
     #[must_use]
-    pub fn get(&self, index: usize) -> Option<&[u8]> {
+    pub fn get(&self, index: usize) -> Option<Item<'_>> {
         let (block, offset) = self.locate(index);
-        self.row.get(block)?.get(offset)
+        Block::as_ref(self.row.get(block)?).get(offset)
     }
 
     /// Adds an item before the one with index `index`; at the end if there is none.
-    pub fn insert(&mut self, index: usize, item: &[u8]) {
+    pub fn insert(&mut self, index: usize, item: Item<'_>) {
         let (mut block, mut offset) = if index == 0 {
             (0, 0)
         } else if index < self.len {
@@ -116,20 +118,20 @@ impl Blocks {
             let last = self.row.len().saturating_sub(1);
             (last, self.row.get(last).map_or(0, |block| block.len()))
         };
-        if offset == 0 && block > 0 && !self.has_room(block, item) {
+        if offset == 0 && block > 0 && !self.has_room(block, &item) {
             block -= 1;
             offset = self.row[block].len();
         }
-        if self.has_room(block, item) {
-            return self.edit(block, |items| items.insert(offset, [item]));
+        if self.has_room(block, &item) {
+            return self.edit(block, |items| items.packed.insert(offset, [&item]));
         }
-        let new = [item].into_iter().collect();
+        let new = Block::from(item);
         if self.row.is_empty() || offset == 0 {
             return self.put_block(block, new);
         }
         if offset < self.row[block].len() {
-            let rest = self.edit(block, |items| items.split_off(offset));
-            self.put_block(block + 1, rest);
+            let rest = self.edit(block, |items| items.packed.split_off(offset));
+            self.put_block(block + 1, rest.into());
         }
         self.put_block(block + 1, new);
         // What was taken apart may now have room for the item on either side.
@@ -137,19 +139,22 @@ impl Blocks {
     }
 
     /// Puts another item in the place of the one with this index, if there is one.
-    pub fn replace(&mut self, index: usize, item: &[u8]) {
+    pub fn replace(&mut self, index: usize, item: Item<'_>) {
         if index >= self.len {
             return;
         }
         let (block, offset) = self.locate(index);
         let items = &self.row[block];
-        let old = items.get(offset).map_or(0, |old| item_bytes(old.len()));
-        if items.len() == 1 || items.bytes() - old + item_bytes(item.len()) <= BLOCK_BYTES {
-            self.edit(block, |items| items.replace(offset, item));
-            return self.tidy(block);
+        let old = items.packed.get(offset).map_or(0, |old| item_bytes(old.len()));
+        if items.len() == 1 {
+            self.edit(block, |items| *items = item.into());
+        } else if items.bytes() - old + item_bytes(item.len()) <= BLOCK_BYTES {
+            self.edit(block, |items| items.packed.replace(offset, &item));
+        } else {
+            self.edit(block, |items| items.packed.remove(offset, 1));
+            return self.insert(index, item);
         }
-        self.edit(block, |items| items.remove(offset, 1));
-        self.insert(index, item);
+        self.tidy(block);
     }
 
     /// Removes the first items, `count` or as many as there are.
@@ -158,7 +163,7 @@ impl Blocks {
             if length <= count {
                 self.drop_block(0);
             } else {
-                self.edit(0, |items| items.remove(0, count));
+                self.edit(0, |items| items.packed.remove(0, count));
             }
             count -= length.min(count);
         }
@@ -172,7 +177,7 @@ impl Blocks {
             if length <= count {
                 self.drop_block(last);
             } else {
-                self.edit(last, |items| items.remove(length - count, count));
+                self.edit(last, |items| items.packed.remove(length - count, count));
             }
             count -= length.min(count);
         }
@@ -183,17 +188,17 @@ impl Blocks {
     pub fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
         let (mut left, mut touched) = (limit, Vec::new());
         for step in 0..self.row.len() {
-            let block = if from_back { self.row.len() - 1 - step } else { step };
-            let equal = self.row[block].iter().filter(|found| *found == item).count();
-            if equal == 0 {
-                continue;
-            }
-            self.edit(block, |items| *items = items.without(item, left, from_back));
-            touched.push(block);
-            left -= equal.min(left);
             if left == 0 {
                 break;
             }
+            let block = if from_back { self.row.len() - 1 - step } else { step };
+            let equal = Block::as_ref(&self.row[block]).iter().filter(|found| found.bytes() == item).count();
+            if equal == 0 {
+                continue;
+            }
+            self.edit(block, |items| *items = items.packed.without(item, left, from_back).into());
+            touched.push(block);
+            left -= equal.min(left);
         }
         match touched[..] {
             [] => {}
@@ -208,7 +213,7 @@ impl Blocks {
     }
 
     /// Changes a block, with the accounts.
-    fn edit<R>(&mut self, block: usize, edit: impl FnOnce(&mut Packed) -> R) -> R {
+    fn edit<R>(&mut self, block: usize, edit: impl FnOnce(&mut Block) -> R) -> R {
         let items = Arc::make_mut(&mut self.row[block]);
         let (len, bytes, heap) = (items.len(), items.bytes(), items.heap_bytes());
         let result = edit(items);
@@ -218,14 +223,14 @@ impl Blocks {
         result
     }
 
-    fn put_block(&mut self, block: usize, items: Packed) {
+    fn put_block(&mut self, block: usize, items: Block) {
         self.len += items.len();
         self.bytes += items.bytes();
         self.heap += items.heap_bytes();
         self.row.insert(block, Arc::new(items));
     }
 
-    fn drop_block(&mut self, block: usize) -> Arc<Packed> {
+    fn drop_block(&mut self, block: usize) -> Arc<Block> {
         let items = self.row.remove(block).expect("the block was found in the row");
         self.len -= items.len();
         self.bytes -= items.bytes();
@@ -243,7 +248,7 @@ impl Blocks {
             let both = self.row.get(first).zip(self.row.get(first.wrapping_add(1)));
             if both.is_some_and(|(one, other)| one.bytes() + other.bytes() <= MERGED_BYTES) {
                 let other = self.drop_block(first + 1);
-                self.edit(first, |items| items.append(&other));
+                self.edit(first, |items| items.packed.append(&other.packed));
             }
         }
     }
@@ -255,7 +260,7 @@ impl Blocks {
             match self.row.back() {
                 _ if items.is_empty() => {}
                 Some(last) if last.bytes() + items.bytes() <= MERGED_BYTES => {
-                    self.edit(self.row.len() - 1, |last| last.append(&items));
+                    self.edit(self.row.len() - 1, |last| last.packed.append(&items.packed));
                 }
                 _ => self.put_block(self.row.len(), Arc::unwrap_or_clone(items)),
             }
@@ -276,7 +281,7 @@ impl Pieces for Blocks {
 
     fn gather(&mut self, piece: usize, mover: &mut Mover) {
         if let Some(block) = self.row.get_mut(piece).and_then(|block| mover.shared(block)) {
-            block.gather(mover);
+            block.packed.gather(mover);
         }
     }
 }

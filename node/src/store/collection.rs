@@ -4,8 +4,11 @@
 //! Not here: each of them (`hash` and its neighbours), the bytes of effects (`replication::effect`).
 //! Next: a new kind is a variant of [`Kind`], [`Change`], `Value` and `ValueRef`; the compiler asks for the rest.
 
+use bytes::Bytes;
+
 use super::garbage::Garbage;
 use super::hash::{Hash, HashChange};
+use super::item::Item;
 use super::keyspace::{Keyspace, Place};
 use super::list::{List, ListChange};
 use super::parts::{self, Leaving};
@@ -55,6 +58,9 @@ pub trait Collection: Sized {
 
     /// This one, borrowed.
     fn view(&self) -> Self::Ref<'_>;
+
+    /// Number of its items.
+    fn count(found: Self::Ref<'_>) -> usize;
 
     /// The same collection as it is now, to be read while others change it, if that costs nothing to speak of: what is
     /// changed meanwhile is copied first, a block at a time.
@@ -106,7 +112,7 @@ impl Kind {
     }
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
     /// What kind of collection it happens to.
     #[must_use]
     pub fn kind(&self) -> Kind {
@@ -119,11 +125,26 @@ impl Change<'_> {
         }
     }
 
-    /// Changes `value`. A value of another kind stays.
-    pub(super) fn apply(&self, value: &mut Value) {
+    /// The item that it brings, if that is long.
+    #[must_use]
+    pub fn long_item(&self) -> Option<&'a [u8]> {
+        match *self {
+            Self::Hash(HashChange::Set { value: item, .. })
+            | Self::List(
+                ListChange::PushFront { item }
+                | ListChange::PushBack { item }
+                | ListChange::Set { item, .. }
+                | ListChange::Insert { item, .. },
+            ) => Item::Plain(item).is_long().then_some(item),
+            _ => None,
+        }
+    }
+
+    /// Changes `value`. A value of another kind stays. `held`: its [`Self::long_item`], which is not copied then.
+    pub(super) fn apply(&self, value: &mut Value, held: Option<&Bytes>) {
         match (self, value) {
-            (Self::Hash(change), Value::Hash(hash)) => hash.apply(change),
-            (Self::List(change), Value::List(list)) => list.apply(change),
+            (Self::Hash(change), Value::Hash(hash)) => hash.apply_held(change, held),
+            (Self::List(change), Value::List(list)) => list.apply_held(change, held),
             (Self::Stream(change), Value::Stream(stream)) => stream.apply(change),
             (Self::Set(change), Value::Set(set)) => set.apply(change),
             (Self::SortedSet(change), Value::SortedSet(set)) => set.apply(change),
@@ -163,10 +184,10 @@ impl Open<'_> {
         C::of(self.value.as_ref())
     }
 
-    /// Changes it.
-    pub fn change(&mut self, change: &Change<'_>) {
+    /// Changes it. `held`: the [`Change::long_item`], which is not copied then.
+    pub fn change(&mut self, change: &Change<'_>, held: Option<&Bytes>) {
         parts::follow(self.leaving, self.key, self.value.as_ref(), change);
-        change.apply(self.value);
+        change.apply(self.value, held);
         self.is_changed = true;
     }
 }
@@ -204,7 +225,7 @@ impl Keyspace {
 
     /// Changes the collection of a key; see [`Self::open_collection`].
     pub fn change_collection(&mut self, place: Place<'_>, change: &Change<'_>, garbage: &mut Garbage) {
-        self.open_collection(place, change.kind(), garbage, |open| open.change(change));
+        self.open_collection(place, change.kind(), garbage, |open| open.change(change, None));
     }
 }
 

@@ -7,8 +7,11 @@
 //! It follows from the changes alone, so it is the same on all copies, and a walk from the end (`scan`) goes on at
 //! another copy without missing a field.
 
+use bytes::Bytes;
+
 use super::collection::{Collection, Scan};
 use super::gather::{Mover, Pieces};
+use super::item::Item;
 use super::members::Members;
 use super::packed::{Packed, PackedRef};
 use super::text::Account;
@@ -48,7 +51,7 @@ struct Table {
 }
 
 impl Table {
-    fn set(&mut self, name: &[u8], value: &[u8]) {
+    fn set(&mut self, name: &[u8], value: Item<'_>) {
         let index = self.fields.find(name);
         match index.and_then(|index| self.fields.get_mut(index)) {
             Some(field) => {
@@ -180,6 +183,12 @@ impl<'a> HashRef<'a> {
     /// The value of a field.
     #[must_use]
     pub fn get(self, field: &[u8]) -> Option<&'a [u8]> {
+        self.item(field).map(Item::bytes)
+    }
+
+    /// The same, to be answered with.
+    #[must_use]
+    pub fn item(self, field: &[u8]) -> Option<Item<'a>> {
         if self.hides(field) { None } else { self.find(field) }
     }
 
@@ -210,13 +219,13 @@ impl<'a> HashRef<'a> {
         due.take(count).cloned().collect()
     }
 
-    fn find(self, field: &[u8]) -> Option<&'a [u8]> {
+    fn find(self, field: &[u8]) -> Option<Item<'a>> {
         match self.form {
             FormRef::Packed(packed) => {
                 let mut items = packed.iter();
                 while let (Some(found), Some(value)) = (items.next(), items.next()) {
                     if found == field {
-                        return Some(value);
+                        return Some(Item::Plain(value));
                     }
                 }
                 None
@@ -227,19 +236,19 @@ impl<'a> HashRef<'a> {
 
     /// The field with this index, below [`Self::len`], and its value.
     #[must_use]
-    pub fn nth(self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
-        if self.hidden() > 0 { self.iter().nth(index) } else { self.at(index) }
+    pub fn nth(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
+        if self.hidden() > 0 { self.items().nth(index) } else { self.at(index) }
     }
 
     /// The field with this index in the hash's order, as [`Self::scan`] gives it, unless it is hidden.
     #[must_use]
-    pub fn scanned(self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
+    pub fn scanned(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
         self.at(index).filter(|(field, _)| !self.hides(field))
     }
 
-    fn at(self, index: usize) -> Option<(&'a [u8], &'a [u8])> {
+    fn at(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
         match self.form {
-            FormRef::Packed(packed) => packed.get(2 * index).zip(packed.get(2 * index + 1)),
+            FormRef::Packed(packed) => packed.get(2 * index).zip(packed.get(2 * index + 1).map(Item::Plain)),
             FormRef::Table(table) => table.fields.get(index).map(Field::parts),
         }
     }
@@ -248,7 +257,7 @@ impl<'a> HashRef<'a> {
     #[must_use]
     pub fn whole(self, index: usize) -> Option<(&'a [u8], &'a [u8], Option<u64>)> {
         let (field, value) = self.at(index)?;
-        Some((field, value, self.deadlines.and_then(|deadlines| deadlines.get(field))))
+        Some((field, value.bytes(), self.deadlines.and_then(|deadlines| deadlines.get(field))))
     }
 
     /// The index of a field in the hash's order; hidden or not.
@@ -268,7 +277,12 @@ impl<'a> HashRef<'a> {
 
     /// Fields and values, in the hash's order.
     pub fn iter(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        self.all().filter(move |(field, _)| !self.hides(field))
+        self.items().map(|(field, value)| (field, value.bytes()))
+    }
+
+    /// The same, to be answered with.
+    pub fn items(self) -> impl Iterator<Item = (&'a [u8], Item<'a>)> {
+        self.all_items().filter(move |(field, _)| !self.hides(field))
     }
 
     /// The deadlines of all fields, in the hash's order; `None` if no field has one.
@@ -279,11 +293,16 @@ impl<'a> HashRef<'a> {
 
     /// Fields and values, hidden ones included, in the hash's order.
     pub fn all(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+        self.all_items().map(|(field, value)| (field, value.bytes()))
+    }
+
+    fn all_items(self) -> impl Iterator<Item = (&'a [u8], Item<'a>)> {
         let (packed, table) = match self.form {
             FormRef::Packed(packed) => (Some(packed.iter()), None),
             FormRef::Table(table) => (None, Some(table.fields.iter())),
         };
-        let pairs = packed.map(|mut items| std::iter::from_fn(move || items.next().zip(items.next())));
+        let pairs = packed
+            .map(|mut items| std::iter::from_fn(move || items.next().zip(items.next().map(Item::Plain))));
         let entries = table.into_iter().flatten().map(Field::parts);
         pairs.into_iter().flatten().chain(entries)
     }
@@ -333,6 +352,10 @@ impl Collection for Hash {
         HashRef { form, deadlines: self.deadlines.as_deref() }
     }
 
+    fn count(found: HashRef<'_>) -> usize {
+        found.len()
+    }
+
     fn shared(found: HashRef<'_>) -> Option<Self> {
         // Deadlines of fields are copied.
         found.deadlines().is_none().then(|| found.to_hash())
@@ -363,10 +386,15 @@ impl Hash {
 
     /// Does what a primary did.
     pub fn apply(&mut self, change: &HashChange<'_>) {
+        self.apply_held(change, None);
+    }
+
+    /// The same, where its value is `held`.
+    pub(super) fn apply_held(&mut self, change: &HashChange<'_>, held: Option<&Bytes>) {
         match *change {
             HashChange::Set { field, value } => {
                 self.set_deadline(field, None);
-                self.set(field, value);
+                self.set(field, Item::new(value, held));
             }
             HashChange::Delete { field } => {
                 self.set_deadline(field, None);
@@ -391,15 +419,15 @@ impl Hash {
         }
     }
 
-    fn set(&mut self, field: &[u8], value: &[u8]) {
+    fn set(&mut self, field: &[u8], value: Item<'_>) {
         if field.len().max(value.len()) > PACKED_ITEM_BYTES_MAX {
             self.unpack();
         }
         match &mut self.form {
             Form::Packed(packed) => match packed.as_ref().position(field, 2) {
-                Some(index) => packed.replace(2 * index + 1, value),
+                Some(index) => packed.replace(2 * index + 1, &value),
                 None => {
-                    packed.insert(packed.len(), [field, value]);
+                    packed.insert(packed.len(), [field, &value]);
                     if packed.len() > 2 * PACKED_FIELDS_MAX {
                         self.unpack();
                     }
@@ -424,7 +452,7 @@ impl Hash {
     fn unpack(&mut self) {
         if let Form::Packed(_) = self.form {
             let mut table = Box::<Table>::default();
-            self.view().all().for_each(|(field, value)| table.set(field, value));
+            self.view().all_items().for_each(|(field, value)| table.set(field, value));
             self.form = Form::Table(table);
         }
     }
@@ -464,7 +492,7 @@ impl PartialEq for HashRef<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.total() == other.total()
             && self.deadlines == other.deadlines
-            && self.all().all(|(field, value)| other.find(field) == Some(value))
+            && self.all().all(|(field, value)| other.find(field).map(Item::bytes) == Some(value))
     }
 }
 
@@ -491,6 +519,16 @@ mod tests {
         number.to_string().repeat(length).into_bytes()
     }
 
+    #[test]
+    fn a_long_value_that_is_held_is_kept_where_it_is_and_counted() {
+        let (mut hash, held) = (Hash::default(), Bytes::from(vec![7; 1 << 20]));
+        hash.apply_held(&HashChange::Set { field: b"f", value: &held }, Some(&held));
+        assert_eq!(hash.view().get(b"f").map(<[u8]>::as_ptr), Some(held.as_ptr()));
+        assert_eq!(hash.heap_bytes() >> 16, held.len() >> 16);
+        hash.apply(&HashChange::Set { field: b"f", value: b"short" });
+        assert!(held.is_unique() && hash.heap_bytes() < 4096);
+    }
+
     proptest! {
         #[test]
         fn it_behaves_like_a_map(
@@ -512,7 +550,7 @@ mod tests {
             }
             prop_assert_eq!(hash.view().len(), model.len());
             prop_assert!(hash.view().iter().all(|(field, value)| model.get(field).map(Vec::as_slice) == Some(value)));
-            prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at) == Some(pair)));
+            prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at).map(|(field, value)| (field, value.bytes())) == Some(pair)));
             if let Form::Table(table) = hash.form {
                 prop_assert_eq!(table.texts, table.fields.iter().map(Field::len).collect());
             }

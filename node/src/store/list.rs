@@ -3,9 +3,13 @@
 //! For: the data of `LPUSH` and kin; short ones in one packed block, longer ones in a row of blocks.
 //! Not here: what a command means (`command::list`), bytes between nodes (`replication::effect`).
 
+use bytes::Bytes;
+
+use super::block::BlockRef;
 use super::blocks::{BLOCK_BYTES, Blocks};
 use super::collection::Collection;
 use super::gather::{Mover, Pieces};
+use super::item::Item;
 use super::packed::{Packed, PackedRef, item_bytes};
 use super::value::ValueRef;
 
@@ -127,22 +131,28 @@ impl<'a> ListRef<'a> {
     /// The item with this index.
     #[must_use]
     pub fn get(self, index: usize) -> Option<&'a [u8]> {
+        self.item(index).map(Item::bytes)
+    }
+
+    /// The same, to be answered with.
+    #[must_use]
+    pub fn item(self, index: usize) -> Option<Item<'a>> {
         match self.0 {
-            FormRef::Packed(packed) => packed.get(index),
+            FormRef::Packed(packed) => packed.get(index).map(Item::Plain),
             FormRef::Blocks(blocks) => blocks.get(index),
         }
     }
 
-    fn blocks(self) -> impl DoubleEndedIterator<Item = PackedRef<'a>> {
+    fn blocks(self) -> impl DoubleEndedIterator<Item = BlockRef<'a>> {
         let (packed, row) = match self.0 {
-            FormRef::Packed(packed) => (Some(packed), None),
+            FormRef::Packed(packed) => (Some(packed.into()), None),
             FormRef::Blocks(blocks) => (None, Some(blocks.row())),
         };
-        packed.into_iter().chain(row.into_iter().flatten().map(Packed::as_ref))
+        packed.into_iter().chain(row.into_iter().flatten())
     }
 
     /// The items from index `start` on.
-    pub fn iter_from(self, start: usize) -> impl Iterator<Item = &'a [u8]> {
+    pub fn items_from(self, start: usize) -> impl Iterator<Item = Item<'a>> {
         let (block, offset) = match self.0 {
             FormRef::Packed(_) => (0, start),
             FormRef::Blocks(blocks) if start < blocks.len() => blocks.locate(start),
@@ -154,7 +164,12 @@ impl<'a> ListRef<'a> {
 
     /// The items, in order; from either end.
     pub fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> {
-        self.blocks().flat_map(PackedRef::iter)
+        self.items().map(Item::bytes)
+    }
+
+    /// The same, to be answered with.
+    pub fn items(self) -> impl DoubleEndedIterator<Item = Item<'a>> {
+        self.blocks().flat_map(BlockRef::iter)
     }
 
     /// Bytes of all items with their lengths.
@@ -190,6 +205,10 @@ impl Collection for List {
         })
     }
 
+    fn count(found: ListRef<'_>) -> usize {
+        found.len()
+    }
+
     fn shared(found: ListRef<'_>) -> Option<Self> {
         Some(found.to_list())
     }
@@ -198,11 +217,16 @@ impl Collection for List {
 impl List {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &ListChange<'_>) {
+        self.apply_held(change, None);
+    }
+
+    /// The same, where the item that comes is `held`.
+    pub(super) fn apply_held(&mut self, change: &ListChange<'_>, held: Option<&Bytes>) {
         match *change {
-            ListChange::PushFront { item } => self.insert(0, item),
-            ListChange::PushBack { item } => self.insert(usize::MAX, item),
-            ListChange::Insert { index, item } => self.insert(index, item),
-            ListChange::Set { index, item } => self.replace(index, item),
+            ListChange::PushFront { item } => self.insert(0, Item::new(item, held)),
+            ListChange::PushBack { item } => self.insert(usize::MAX, Item::new(item, held)),
+            ListChange::Insert { index, item } => self.insert(index, Item::new(item, held)),
+            ListChange::Set { index, item } => self.replace(index, Item::new(item, held)),
             ListChange::PopFront { count } => match &mut self.0 {
                 Form::Packed(packed) => packed.remove(0, count),
                 Form::Blocks(blocks) => blocks.pop_front(count),
@@ -223,19 +247,19 @@ impl List {
         }
     }
 
-    fn insert(&mut self, index: usize, item: &[u8]) {
+    fn insert(&mut self, index: usize, item: Item<'_>) {
         match &mut self.0 {
             Form::Packed(packed) if packed.bytes() + item_bytes(item.len()) <= BLOCK_BYTES => {
-                packed.insert(index, [item]);
+                packed.insert(index, [&item]);
             }
             _ => self.blocks_mut().insert(index, item),
         }
     }
 
-    fn replace(&mut self, index: usize, item: &[u8]) {
+    fn replace(&mut self, index: usize, item: Item<'_>) {
         match &mut self.0 {
             Form::Packed(packed) if packed.bytes() + item_bytes(item.len()) <= BLOCK_BYTES => {
-                packed.replace(index, item);
+                packed.replace(index, &item);
             }
             _ => self.blocks_mut().replace(index, item),
         }
@@ -329,7 +353,7 @@ mod tests {
                 4 => (0..4u8).prop_map(|byte| vec![byte]),
                 4 => (0..4u8, 100..900usize).prop_map(|(byte, length)| vec![byte; length]),
                 1 => Just(vec![9; 3000]),
-                1 => Just(vec![9; 9000]),
+                1 => prop_oneof![Just(vec![9; 9000]), (8..10u8).prop_map(|byte| vec![byte; 70_000])],
             ]
         };
         let count = || prop_oneof![4 => 0..4usize, 1 => 0..60usize];
@@ -391,7 +415,7 @@ mod tests {
         assert!(list.view().iter().rev().eq(model.iter().rev()));
         for at in 0..=model.len() {
             assert_eq!(list.view().get(at), model.get(at).map(Vec::as_slice));
-            assert!(list.view().iter_from(at).eq(model.range(at..)));
+            assert!(list.view().items_from(at).map(Item::bytes).eq(model.range(at..)));
         }
         let bytes: usize = model.iter().map(|item| item_bytes(item.len())).sum();
         match &list.0 {
@@ -413,6 +437,16 @@ mod tests {
                 check(&list, &model);
             }
         }
+    }
+
+    #[test]
+    fn a_long_item_that_is_held_is_kept_where_it_is_and_counted() {
+        let (mut list, held) = (List::default(), Bytes::from(vec![7; 1 << 20]));
+        list.apply_held(&ListChange::PushBack { item: &held }, Some(&held));
+        assert_eq!(list.view().get(0).map(<[u8]>::as_ptr), Some(held.as_ptr()));
+        assert_eq!(list.heap_bytes() >> 16, held.len() >> 16);
+        list.apply(&ListChange::Set { index: 0, item: b"short" });
+        assert!(held.is_unique() && list.heap_bytes() < 4096);
     }
 
     #[test]

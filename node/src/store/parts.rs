@@ -172,7 +172,7 @@ impl Keyspace {
             match effect {
                 Effect::Collection { state, .. } if state.append_to(&mut arriving.value) => {}
                 // What is empty now may get more.
-                Effect::Change { change, .. } => change.apply(&mut arriving.value),
+                Effect::Change { change, .. } => change.apply(&mut arriving.value, None),
                 _ => return Err(EffectError::NotOfChunk),
             }
         }
@@ -300,7 +300,7 @@ impl Leaving {
             ListChange::Insert { index, .. } if index < sent => (Some(change), sent + 1),
             ListChange::Insert { .. } => (None, sent),
             ListChange::RemoveEqual { item, limit, from_back } => {
-                let behind = list.iter_from(sent).filter(|found| *found == item).count();
+                let behind = list.items_from(sent).filter(|found| found.bytes() == item).count();
                 let limit = if from_back { limit.saturating_sub(behind) } else { limit };
                 let equal = list.iter().take(sent).filter(|found| *found == item).count();
                 let limit = limit.min(equal);

@@ -255,6 +255,10 @@ impl Collection for Set {
         })
     }
 
+    fn count(found: SetRef<'_>) -> usize {
+        found.len()
+    }
+
     fn shared(found: SetRef<'_>) -> Option<Self> {
         Some(found.to_set())
     }

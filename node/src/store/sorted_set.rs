@@ -337,6 +337,10 @@ impl Collection for SortedSet {
         })
     }
 
+    fn count(found: SortedSetRef<'_>) -> usize {
+        found.len()
+    }
+
     fn shared(found: SortedSetRef<'_>) -> Option<Self> {
         Some(found.to_sorted_set())
     }

@@ -6,6 +6,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::allocator::fitting;
 use super::gather::{Mover, Scattered};
 
@@ -18,14 +20,29 @@ pub enum Text {
     /// Copied with each clone.
     Short(Box<[u8]>),
     /// Shared by all clones.
-    Long(Arc<Box<[u8]>>),
+    Long(Arc<Long>),
+}
+
+/// What clones share.
+#[derive(Debug)]
+pub enum Long {
+    /// The string.
+    Whole(Box<[u8]>),
+    /// The string, and another behind it that readers may hold on to.
+    WithTail(Box<(Box<[u8]>, Bytes)>),
+}
+
+impl Default for Long {
+    fn default() -> Self {
+        Self::Whole(Box::default())
+    }
 }
 
 impl From<Vec<u8>> for Text {
     fn from(bytes: Vec<u8>) -> Self {
         let is_long = bytes.len() >= SHARED_BYTES_MIN;
         let bytes = bytes.into_boxed_slice();
-        if is_long { Self::Long(Arc::new(bytes)) } else { Self::Short(bytes) }
+        if is_long { Self::Long(Arc::new(Long::Whole(bytes))) } else { Self::Short(bytes) }
     }
 }
 
@@ -41,17 +58,36 @@ impl Deref for Text {
     fn deref(&self) -> &[u8] {
         match self {
             Self::Short(bytes) => bytes,
-            Self::Long(bytes) => bytes,
+            Self::Long(long) => match &**long {
+                Long::Whole(bytes) => bytes,
+                Long::WithTail(both) => &both.0,
+            },
         }
     }
 }
 
 impl Text {
-    /// The bytes, to be changed in place, if nobody else has them.
+    /// A string with another behind it, which is not copied.
+    #[must_use]
+    pub fn with_tail(bytes: Vec<u8>, tail: Bytes) -> Self {
+        Self::Long(Arc::new(Long::WithTail(Box::new((bytes.into(), tail)))))
+    }
+
+    /// That other string.
+    #[must_use]
+    pub fn tail(&self) -> Option<&Bytes> {
+        let Self::Long(long) = self else { return None };
+        if let Long::WithTail(both) = &**long { Some(&both.1) } else { None }
+    }
+
+    /// The bytes, to be changed in place, if nobody else has them and there is no tail.
     pub fn get_mut(&mut self) -> Option<&mut [u8]> {
         match self {
             Self::Short(bytes) => Some(bytes),
-            Self::Long(bytes) => Arc::get_mut(bytes).map(|bytes| &mut bytes[..]),
+            Self::Long(long) => match Arc::get_mut(long)? {
+                Long::Whole(bytes) => Some(bytes),
+                Long::WithTail(_) => None,
+            },
         }
     }
 }
@@ -99,8 +135,8 @@ impl Scattered for Text {
     fn gather(&mut self, mover: &mut Mover) {
         match self {
             Self::Short(bytes) => mover.slice(bytes),
-            Self::Long(bytes) => {
-                if let Some(bytes) = mover.shared(bytes) {
+            Self::Long(long) => {
+                if let Some(Long::Whole(bytes)) = mover.shared(long) {
                     mover.slice(bytes);
                 }
             }
@@ -114,7 +150,7 @@ mod tests {
 
     #[test]
     fn long_ones_are_shared_and_none_takes_more_than_a_boxed_slice() {
-        assert_eq!(size_of::<Text>(), size_of::<Box<[u8]>>());
+        assert_eq!([size_of::<Text>(), size_of::<Long>()], [size_of::<Box<[u8]>>(); 2]);
         for length in [0, SHARED_BYTES_MIN - 1, SHARED_BYTES_MIN, 100_000] {
             let bytes = vec![7; length];
             let mut text = Text::from(&bytes[..]);

@@ -157,7 +157,7 @@ fn a_reader_without_the_right_to_remove_does_not_see_what_has_ended() {
     let entry = bench.keyspace.look(place, NOW_MS + 200, &mut Effects::read_only()).expect("b is there");
     let crate::store::ValueRef::Hash(hash) = entry.value() else { panic!("a hash") };
     assert_eq!((hash.len(), hash.total()), (1, 3));
-    assert_eq!(hash.nth(0), Some((&b"b"[..], &b"2"[..])));
+    assert_eq!(hash.nth(0).map(|(field, value)| (field, value.bytes())), Some((&b"b"[..], &b"2"[..])));
     assert_eq!((hash.get(b"a"), hash.deadline(b"a")), (None, None));
     assert!(hash.iter().eq([(&b"b"[..], &b"2"[..])]));
     bench.keyspace.check();

@@ -7,18 +7,15 @@ use super::field_deadline::{
     COUNT_OF_NONE, NO_FIELDS, Step, deadline_of, each_field, fields_at, moment, set_deadline, unit_of,
 };
 use crate::command::args::{integer, is, wrong_number};
-use crate::command::{Call, Stop};
+use crate::command::{Call, Stop, reply_item};
 use crate::store::keyspace::Place;
 use crate::store::{Change, Classes, Hash, HashChange};
 
 /// Answers the value of a field; whether it is there, and its deadline.
 fn reply_value(call: &mut Call<'_>, place: Place<'_>, field: &[u8]) -> Result<Option<Option<u64>>, Stop> {
     let (hash, reply) = call.read_beside::<Hash>(place)?;
-    let found = hash.and_then(|hash| hash.get(field).map(|value| (value, hash.deadline(field))));
-    match found {
-        Some((value, _)) => reply.bulk(value),
-        None => reply.null(),
-    }
+    let found = hash.and_then(|hash| hash.item(field).map(|value| (value, hash.deadline(field))));
+    reply_item(reply, found.map(|(value, _)| value));
     Ok(found.map(|(_, deadline)| deadline))
 }
 

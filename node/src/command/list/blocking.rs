@@ -2,7 +2,7 @@
 
 use super::transfer::{Several, move_one};
 use super::{End, take_one};
-use crate::command::{Call, Stop, blocking};
+use crate::command::{Call, Stop, blocking, reply_item};
 use crate::store::List;
 
 /// `BLPOP key … timeout`
@@ -25,7 +25,7 @@ fn pop_first(call: &mut Call<'_>, end: End) {
             if let Some(item) = list.and_then(|list| end.item(list)) {
                 reply.array(2);
                 reply.bulk(place.name());
-                reply.bulk(item);
+                reply_item(reply, item);
                 take_one(call, place, end);
                 return Ok(());
             }

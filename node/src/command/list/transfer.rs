@@ -3,7 +3,7 @@
 use super::{End, take_out};
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
-use crate::store::{Classes, List, ListRef};
+use crate::store::{Classes, Kind, List, ListRef};
 
 /// `LMOVE source target LEFT|RIGHT LEFT|RIGHT`
 pub fn lmove(call: &mut Call<'_>) {
@@ -32,13 +32,14 @@ pub(super) fn move_one(call: &mut Call<'_>, from: End, to: End) -> Result<bool, 
     let Some(item) = call.read_collection::<List>(source)?.and_then(|list| from.item(list)) else {
         return Ok(false);
     };
-    let item = item.to_vec();
+    let item = item.to_bytes();
     let target_len = call.read_collection::<List>(target)?.map_or(0, ListRef::len);
-    call.reply.bulk(&item);
+    call.reply.bulk_held(&item);
     let stays = source.key == target.key && (from == to || target_len == 1);
     if !stays {
         // First the push: a list that goes round must not end on the way.
-        call.change(target, to.push(&item));
+        let push = to.push(&item);
+        call.edit(target, Kind::List, |list| list.change_held(push, push.long_item().map(|_| item.clone())));
         call.change(source, from.pop(1));
     }
     call.notify(Classes::LIST, to.pushed(), target);

@@ -1,10 +1,7 @@
 //! Members by chance.
 
-use korum_protocol::limits::BULK_BYTES_MAX;
-
 use crate::command::args::positive;
-use crate::command::sample::Sample;
-use crate::command::string::REPLY_TOO_LARGE;
+use crate::command::sample::{Sample, open_one};
 use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE, reply_string};
 use crate::store::{Change, Classes, Collection, Kind, Set, SetChange};
 
@@ -16,35 +13,11 @@ pub fn srandmember(call: &mut Call<'_>) {
             Some(_) if call.args.len() > 3 => return Err(SYNTAX_ERROR.into()),
             Some(count) => Some(Sample::parse(count, None, "")?.0),
         };
-        let place = call.place(1);
-        let entry = call.looks.read(call.keyspace, place, call.now_ms, call.effects);
-        let set = entry.map(|entry| Set::of(entry.value()).ok_or(WRONG_TYPE)).transpose()?;
-        let reply = &mut call.reply;
-        let Some(set) = set else {
-            if sample.is_some() {
-                reply.array(0)
-            } else {
-                reply.null()
-            }
-            return Ok(());
-        };
-        if sample.is_some_and(|sample| sample.is_too_large(set.len())) {
-            return Err(REPLY_TOO_LARGE.into());
-        }
-        let start = reply.mark();
-        if let Some(sample) = sample {
-            reply.array(sample.size(set.len()));
-        }
-        for index in sample.unwrap_or(Sample::Repeated(1)).indexes(set.len(), call.random) {
-            if reply.written_since(start) > BULK_BYTES_MAX {
-                reply.take_back(start);
-                return Err(REPLY_TOO_LARGE.into());
-            }
-            if let Some(member) = set.nth(index) {
-                reply_string(reply, member);
-            }
-        }
-        Ok(())
+        sample.unwrap_or(Sample::Repeated(1)).answer::<Set>(
+            call,
+            move |size, reply| if sample.is_some() { reply.array(size) } else { open_one(size, reply) },
+            |set, index, reply| set.nth(index).into_iter().for_each(|member| reply_string(reply, member)),
+        )
     });
 }
 

@@ -44,14 +44,14 @@ const LIST_INSERT: u8 = 6;
 const LIST_REMOVE_FROM_FRONT: u8 = 7;
 const LIST_REMOVE_FROM_BACK: u8 = 8;
 
-/// Appends a change.
-pub(super) fn put(out: &mut BytesMut, change: &Change<'_>) {
+/// Appends a change. An item that it brings to a hash or a list stands last, and is left to `put_item`.
+pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, put_item: impl FnOnce(&mut BytesMut, &[u8])) {
     out.put_u8(change.kind() as u8);
     match *change {
         Change::Hash(HashChange::Set { field, value }) => {
             out.put_u8(HASH_SET);
             put_bytes(out, field);
-            put_bytes(out, value);
+            put_item(out, value);
         }
         Change::Hash(HashChange::Delete { field }) => {
             out.put_u8(HASH_DELETE);
@@ -62,7 +62,7 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>) {
             put_bytes(out, field);
             deadline_ms.into_iter().for_each(|deadline| put_varint(out, deadline));
         }
-        Change::List(change) => put_list(out, &change),
+        Change::List(change) => put_list(out, &change, put_item),
         Change::Stream(change) => stream::put(out, &change),
         Change::Set(SetChange::Add { member }) => {
             out.put_u8(SET_ADD);
@@ -84,15 +84,15 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>) {
     }
 }
 
-fn put_list(out: &mut BytesMut, change: &ListChange<'_>) {
+fn put_list(out: &mut BytesMut, change: &ListChange<'_>, put_item: impl FnOnce(&mut BytesMut, &[u8])) {
     match *change {
         ListChange::PushFront { item } => {
             out.put_u8(LIST_PUSH_FRONT);
-            put_bytes(out, item);
+            put_item(out, item);
         }
         ListChange::PushBack { item } => {
             out.put_u8(LIST_PUSH_BACK);
-            put_bytes(out, item);
+            put_item(out, item);
         }
         ListChange::PopFront { count } => {
             out.put_u8(LIST_POP_FRONT);
@@ -105,12 +105,12 @@ fn put_list(out: &mut BytesMut, change: &ListChange<'_>) {
         ListChange::Set { index, item } => {
             out.put_u8(LIST_SET);
             put_varint(out, index as u64);
-            put_bytes(out, item);
+            put_item(out, item);
         }
         ListChange::Insert { index, item } => {
             out.put_u8(LIST_INSERT);
             put_varint(out, index as u64);
-            put_bytes(out, item);
+            put_item(out, item);
         }
         ListChange::RemoveEqual { item, limit, from_back } => {
             out.put_u8(if from_back { LIST_REMOVE_FROM_BACK } else { LIST_REMOVE_FROM_FRONT });

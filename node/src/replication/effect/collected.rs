@@ -169,6 +169,11 @@ impl Effects {
         self.push(Some(place.position), &Effect::Change { key: place.key, change });
     }
 
+    /// The same, where `item` is its [`Change::long_item`], which is held on to.
+    pub fn change_held(&mut self, place: Place<'_>, change: Change<'_>, item: Bytes) {
+        self.push_held(place, |out| Effect::encode_change(place.key, &change, item, out));
+    }
+
     /// The key has this deadline now.
     pub fn deadline(&mut self, place: Place<'_>, deadline_ms: Option<u64>) {
         self.push(Some(place.position), &Effect::Deadline { key: place.key, deadline_ms });

@@ -199,7 +199,7 @@ impl<'a> Effect<'a> {
             }
             Self::Change { key, change } => {
                 put_key(out, CHANGE, key);
-                change::put(out, &change);
+                change::put(out, &change, put_bytes);
             }
             Self::Delete { key } => put_key(out, DELETE, key),
             Self::Deadline { key, deadline_ms: None } => put_key(out, PERSIST, key),
@@ -250,6 +250,13 @@ impl<'a> Effect<'a> {
         }
         put_varint(out.copied_mut(), string.len() as u64);
         out.push(string);
+    }
+
+    /// Appends a `Change` whose long item is held on to.
+    fn encode_change(key: &[u8], change: &Change<'_>, item: Bytes, out: &mut Rope) {
+        put_key(out.copied_mut(), CHANGE, key);
+        change::put(out.copied_mut(), change, |out, item| put_varint(out, item.len() as u64));
+        out.push(item);
     }
 
     /// Takes one effect from the front of `input`; after an error `input` stands anywhere.

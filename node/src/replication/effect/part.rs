@@ -57,8 +57,8 @@ pub fn put_part(
             (Kind::Hash, hash.total())
         }
         ValueRef::List(list) => {
-            for item in list.iter_from(start) {
-                items.put(item);
+            for item in list.items_from(start) {
+                items.put(&item);
                 next += 1;
                 if items.bytes.len() >= budget_bytes {
                     break;

@@ -37,7 +37,7 @@ fn collection((kind, count, has_integers): (Kind, u32, bool)) -> Value {
             Kind::SortedSet => Change::SortedSet(SortedSetChange::Put { member: item, score: Score::ONE }),
             Kind::Stream => Change::Stream(StreamChange::DestroyGroup { group: item }),
         };
-        change.apply(&mut value);
+        change.apply(&mut value, None);
     }
     value
 }

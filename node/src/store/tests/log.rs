@@ -109,7 +109,7 @@ proptest! {
                     let entry = model.entry(name.clone()).or_insert_with(empty);
                     for change in [HashChange::Set { field, value: b"v" }, HashChange::Deadline { field, deadline_ms }] {
                         let change = Change::Hash(change);
-                        change.apply(&mut entry.0);
+                        change.apply(&mut entry.0, None);
                         keyspace.change_collection(keyspace.place(&name), &change, garbage);
                     }
                 }

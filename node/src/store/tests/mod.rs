@@ -174,7 +174,7 @@ fn model_apply(model: &mut Content, effect: Effect<'_>) {
         }
         Effect::Change { key, change } => {
             let entry = model.entry(key.to_vec()).or_insert_with(|| (change.kind().empty(), None));
-            change.apply(&mut entry.0);
+            change.apply(&mut entry.0, None);
             if entry.0.is_over() {
                 model.remove(key);
             }

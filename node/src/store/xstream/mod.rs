@@ -58,6 +58,10 @@ impl Collection for Stream {
     }
 
     /// Its groups are copied; see [`Stream::excerpt`].
+    fn count(found: &Self) -> usize {
+        found.len() as usize
+    }
+
     fn shared(_: &Self) -> Option<Self> {
         None
     }

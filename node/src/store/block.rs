@@ -1,0 +1,81 @@
+//! A block of a long list.
+//!
+//! For: items that are packed, or a single long one that readers may hold on to.
+//! Not here: how full blocks are, and their row (`blocks`).
+
+use bytes::Bytes;
+
+use super::allocator::fitting;
+use super::item::Item;
+use super::packed::{Packed, PackedRef, item_bytes};
+
+/// Items in order. One that has a long item has no other.
+#[derive(Clone, Debug, Default)]
+pub struct Block {
+    /// The short ones.
+    pub(super) packed: Packed,
+    long: Option<Box<Bytes>>,
+}
+
+/// The same, borrowed; a short list is one too.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockRef<'a> {
+    packed: PackedRef<'a>,
+    long: Option<&'a Bytes>,
+}
+
+impl From<Packed> for Block {
+    fn from(packed: Packed) -> Self {
+        Self { packed, long: None }
+    }
+}
+
+impl From<Item<'_>> for Block {
+    fn from(item: Item<'_>) -> Self {
+        if item.is_long() {
+            Self { packed: Packed::default(), long: Some(Box::new(item.to_bytes())) }
+        } else {
+            Packed::from_iter([item.bytes()]).into()
+        }
+    }
+}
+
+impl<'a> From<PackedRef<'a>> for BlockRef<'a> {
+    fn from(packed: PackedRef<'a>) -> Self {
+        Self { packed, long: None }
+    }
+}
+
+impl Block {
+    pub(super) fn as_ref(&self) -> BlockRef<'_> {
+        BlockRef { packed: self.packed.as_ref(), long: self.long.as_deref() }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.packed.len() + usize::from(self.long.is_some())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// What its items would take if they were packed, bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.long.as_ref().map_or(self.packed.bytes(), |long| item_bytes(long.len()))
+    }
+
+    /// What it holds on the heap, bytes.
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.long.as_ref().map_or(self.packed.heap_bytes(), |long| size_of::<Bytes>() + fitting(long.len()))
+    }
+}
+
+impl<'a> BlockRef<'a> {
+    pub(super) fn get(self, index: usize) -> Option<Item<'a>> {
+        self.long.filter(|_| index == 0).map(Item::Held).or_else(|| self.packed.get(index).map(Item::Plain))
+    }
+
+    pub(super) fn iter(self) -> impl DoubleEndedIterator<Item = Item<'a>> {
+        self.packed.iter().map(Item::Plain).chain(self.long.map(Item::Held))
+    }
+}

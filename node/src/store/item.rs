@@ -1,0 +1,60 @@
+//! An item of a list, or the value of a field, as readers get it.
+//!
+//! For: answering with a long one, and handing it to copies, without copying it under a partition's lock.
+//! Not here: where it is kept (`blocks`, `hash::field`), where it comes from (`source`).
+
+use std::ops::Deref;
+
+use bytes::Bytes;
+use korum_protocol::rope::HELD_BYTES_MIN;
+
+/// A string in a collection, borrowed.
+#[derive(Clone, Copy, Debug)]
+pub enum Item<'a> {
+    /// It stands among others.
+    Plain(&'a [u8]),
+    /// It is an allocation of its own, which can be held on to.
+    Held(&'a Bytes),
+}
+
+impl<'a> Item<'a> {
+    /// These bytes; `held`: the same, if the caller has them so.
+    #[must_use]
+    pub fn new(bytes: &'a [u8], held: Option<&'a Bytes>) -> Self {
+        held.map_or(Self::Plain(bytes), Self::Held)
+    }
+
+    /// Its bytes.
+    #[must_use]
+    #[inline]
+    pub fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::Plain(bytes) => bytes,
+            Self::Held(bytes) => bytes,
+        }
+    }
+
+    /// Its bytes, for as long as they are needed: shared, or else a copy.
+    #[must_use]
+    pub fn to_bytes(self) -> Bytes {
+        match self {
+            Self::Plain(bytes) => Bytes::copy_from_slice(bytes),
+            Self::Held(bytes) => bytes.clone(),
+        }
+    }
+
+    /// Is it so long that collections keep it as an allocation of its own?
+    #[must_use]
+    pub fn is_long(self) -> bool {
+        self.len() >= HELD_BYTES_MIN
+    }
+}
+
+impl Deref for Item<'_> {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        self.bytes()
+    }
+}
