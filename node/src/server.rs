@@ -1,24 +1,26 @@
 //! A node from start to end: opens everything in order, runs until it is told to stop, leaves.
 //!
 //! For: which task runs on which thread, and in what order things start and stop.
-//! Not here: what the tasks do.
+//! Not here: what the tasks do, what is opened (`open`), taking leave (`stop`).
+
+mod open;
+mod stop;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use korum_protocol::id::Incarnation;
-use korum_protocol::map::{Addresses, View};
+use korum_protocol::map::View;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
+use self::open::{listen, open_door, open_tls, options, raise_descriptor_limit, refuse_strangers};
+use self::stop::{Signals, Stop, close_clients, hand_over, take_part, until_stopped};
 use crate::admin::service;
 use crate::admin::stats::Counter;
-use crate::cluster::lease::Timing;
 use crate::cluster::liveness::Why;
-use crate::cluster::{Callbacks, Cluster, ClusterOptions, Legacy, RAFT_DIR, Recall, Standing, StartError};
+use crate::cluster::{Callbacks, Cluster, Legacy, Recall, StartError};
 use crate::config::Config;
 use crate::dispatch::blocking::tend;
 use crate::dispatch::{functions, track};
@@ -27,14 +29,12 @@ use crate::executor::{Executor, blocking, worker_number};
 use crate::net::forward;
 use crate::net::http::Door;
 use crate::net::listener::Entrance;
-use crate::net::peer::{NodeTls, PeerConnection, Purpose};
-use crate::net::port::{self, PortError};
-use crate::net::session::PortKind;
+use crate::net::peer::{PeerConnection, Purpose};
+use crate::net::port::PortError;
 use crate::net::tls::{Tls, TlsError};
 use crate::node::Node;
 use crate::rebalance::execute;
 use crate::replication::follow;
-use crate::replication::primary::Waits;
 use crate::saved::copies::SaveError;
 use crate::saved::{self, Recalled};
 use crate::store::keyspace::seconds;
@@ -42,17 +42,6 @@ use crate::store::{Store, expire, gather, limit};
 
 /// Accepted data connections that may wait until the node is ready to serve them.
 const ACCEPTED_MAX: usize = 1024;
-/// How long to try to join before giving up. A node that was running when it was told to join (`CLUSTER MEET`) goes on
-/// trying: nobody starts it again.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest time, when a node leaves, for what it executed to be acknowledged by the other holders.
-const SETTLE_WAIT: Duration = Duration::from_millis(500);
-/// Longest time for the map that names others as primaries.
-const REPLACED_WAIT: Duration = Duration::from_secs(1);
-/// Longest time for connections to end.
-const CLOSE_WAIT: Duration = Duration::from_secs(1);
-/// Descriptors beside those of clients: peers, files, Raft.
-const OTHER_DESCRIPTORS: u64 = 1024;
 
 /// Why the node does not run.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +90,7 @@ pub enum ServerError {
 pub async fn run(config: Config, clock: Clock, on_ready: impl Fn(&Arc<Node>)) -> Result<(), ServerError> {
     refuse_strangers(&config)?;
     limit::choose_pages(config.limits.maxmemory);
-    raise_descriptor_limit(u64::from(config.network.maxclients) + OTHER_DESCRIPTORS);
+    raise_descriptor_limit(&config);
     let tls = if config.tls.is_on() { Some(open_tls(&config, &clock).await?) } else { None };
     let mut entrances = listen(&config, tls.as_ref()).await?;
     let mut signals = Signals::new()?;
@@ -120,47 +109,6 @@ pub async fn run(config: Config, clock: Clock, on_ready: impl Fn(&Arc<Node>)) ->
         door.show(None);
     }
     Ok(())
-}
-
-/// A new cluster does not begin with a password that strangers get round. One that exists goes on, since its nodes could not
-/// be given a secret one after the other.
-fn refuse_strangers(config: &Config) -> Result<(), ServerError> {
-    let (network, cluster) = (&config.network, &config.cluster);
-    let is_reached = network.bind.iter().any(|address| !address.is_loopback());
-    if !is_reached || config.tls.cluster || !cluster.secret.is_empty() {
-        return Ok(());
-    }
-    let port = network.peer_port;
-    let is_new = || cluster.join.is_empty() && !config.storage.dir.join(RAFT_DIR).exists();
-    if !network.requirepass.is_empty() && is_new() {
-        return Err(ServerError::OpenToNodes(port));
-    }
-    tracing::warn!(
-        port,
-        "whoever reaches the peer port joins as a node, and reads and changes everything: give all nodes one secret \
-         (--secret-file), or have them speak TLS (--tls-cluster)"
-    );
-    Ok(())
-}
-
-async fn open_tls(config: &Config, clock: &Clock) -> Result<Arc<Tls>, ServerError> {
-    let (settings, clock) = (config.tls.clone(), clock.clone());
-    Ok(blocking(move || Tls::open(&settings, &clock)).await.map_err(io::Error::other)??)
-}
-
-/// Accepts connections on the HTTP port, if there is one, until it is dropped.
-async fn open_door(
-    config: &Config,
-    door: &Arc<Door>,
-    tls: Option<&Arc<Tls>>,
-) -> Result<JoinSet<()>, ServerError> {
-    let (network, mut acceptors) = (&config.network, JoinSet::new());
-    for &ip in network.bind.iter().filter(|_| network.http_port != 0) {
-        let listener = port::open(SocketAddr::new(ip, network.http_port).to_string(), "http-port").await?;
-        let tls = tls.filter(|_| config.tls.http).cloned();
-        acceptors.spawn(Arc::clone(door).accept(listener, tls));
-    }
-    Ok(acceptors)
 }
 
 /// How the life of a node ended.
@@ -293,8 +241,6 @@ async fn live(
         Stop::AgreementEnded(reason) => Err(ServerError::AgreementEnded(reason)),
     };
     if outcome.is_ok() {
-        node.departure.send_replace(true);
-        let _ = timeout(CLOSE_WAIT, node.departure.closed()).await;
         close_clients(&node).await;
         let directory = cluster.shutdown().await;
         // Without the lease, which ended with the cluster room, nobody is answered a change that is made from here on.
@@ -317,19 +263,6 @@ async fn live(
     outcome
 }
 
-/// A run that registers has removed what the one before left, so it has to take part before it can leave that in turn.
-/// Waits for it, for a bounded time.
-async fn take_part(node: &Node) {
-    let end = node.clock().now() + REPLACED_WAIT;
-    let is_coming = || {
-        let standing = *node.cluster().standing().borrow();
-        !node.is_known() && matches!(standing, Standing::Registering | Standing::Serving)
-    };
-    while is_coming() && node.clock().now() < end {
-        node.changed_within(Duration::from_millis(20)).await;
-    }
-}
-
 /// Where the copies of the last run come to lie, and what finds them.
 fn recalling(config: &Config, clock: &Clock) -> (Arc<Mutex<Option<Store>>>, Recall) {
     let recalled = Arc::new(Mutex::new(None));
@@ -344,39 +277,6 @@ fn recalling(config: &Config, clock: &Clock) -> (Arc<Mutex<Option<Store>>>, Reca
         Ok(Some(Legacy { run: author.run, seen: author.epoch }))
     };
     (recalled, Arc::new(recall))
-}
-
-/// Lets others take over without an error on any client port: what was executed here is settled and answered, what
-/// was not waits, and is forwarded as soon as the map names another primary. False if nobody else has some of it.
-async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
-    node.stop_executing();
-    let mut waits = Waits::default();
-    node.store().for_each(|_, partition| {
-        if let Some(primary) = partition.as_primary() {
-            primary.settlement(&mut waits);
-        }
-    });
-    let _ = timeout(SETTLE_WAIT, waits.all()).await;
-    if !node.cluster().leave(why).await {
-        return false;
-    }
-    let (id, mut views) = (node.id(), node.cluster().views());
-    let is_replaced = |view: &Option<Arc<View>>| {
-        view.as_ref().is_some_and(|view| view.map.nodes.get(&id).is_none_or(|record| !record.is_up()))
-    };
-    let replaced = timeout(REPLACED_WAIT, views.wait_for(is_replaced)).await;
-    matches!(&replaced, Ok(Ok(view)) if view.as_ref().is_some_and(|view| !view.holds(id)))
-}
-
-/// Every connection is answered what it has asked, and closed.
-async fn close_clients(node: &Node) {
-    node.clients.kill_all();
-    let _ = timeout(CLOSE_WAIT, async {
-        while !node.clients.is_empty() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
 }
 
 /// Rates are of the last second; and clients are looked for that do not read what they listen to, or are silent.
@@ -436,178 +336,5 @@ async fn serve_peers(node: Arc<Node>, mut accepted: mpsc::Receiver<(PeerConnecti
                 (Ok(_), Purpose::Raft | Purpose::Control) | (Err(_), _) => {}
             }
         });
-    }
-}
-
-/// Why the node ends.
-#[derive(PartialEq, Eq)]
-enum Stop {
-    /// A signal or `SHUTDOWN`.
-    Asked,
-    /// It was drained or forgotten: the map does not know it any more.
-    Forgotten,
-    /// It gave up its own cluster to join another.
-    GivenUp,
-    /// The quorum was re-formed without it.
-    LeftBehind,
-    /// Raft cannot go on, and why.
-    AgreementEnded(String),
-}
-
-/// The signals that ask a process to end. Taken once: afterwards they end nothing by themselves.
-#[cfg(not(feature = "sim"))]
-struct Signals {
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
-}
-
-#[cfg(not(feature = "sim"))]
-impl Signals {
-    fn new() -> io::Result<Self> {
-        use tokio::signal::unix::{SignalKind, signal};
-
-        let terminate = signal(SignalKind::terminate())?;
-        Ok(Self { terminate, interrupt: signal(SignalKind::interrupt())? })
-    }
-
-    /// Waits for one of them.
-    async fn asked(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-        }
-    }
-}
-
-/// A simulation uses [`Node::shutdown`].
-#[cfg(feature = "sim")]
-struct Signals;
-
-#[cfg(feature = "sim")]
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self)
-    }
-
-    async fn asked(&mut self) {
-        std::future::pending().await
-    }
-}
-
-async fn until_stopped(node: &Node, signals: &mut Signals) -> Stop {
-    let mut asked = node.shutdown.subscribe();
-    let mut standing = node.cluster().standing();
-    let has_ended = |standing: &Standing| {
-        matches!(standing, Standing::Forgotten | Standing::GivenUp | Standing::LeftBehind)
-    };
-    tokio::select! {
-        () = signals.asked() => Stop::Asked,
-        _ = asked.wait_for(|&is_asked| is_asked) => Stop::Asked,
-        reason = node.cluster().ended() => Stop::AgreementEnded(reason),
-        standing = standing.wait_for(has_ended) => match standing.as_deref() {
-            Ok(Standing::GivenUp) => Stop::GivenUp,
-            Ok(Standing::LeftBehind) => Stop::LeftBehind,
-            _ => Stop::Forgotten,
-        },
-    }
-}
-
-async fn listen(config: &Config, tls: Option<&Arc<Tls>>) -> Result<Vec<Entrance>, ServerError> {
-    let network = &config.network;
-    let ports = [
-        (network.port, PortKind::Client, None, "port"),
-        (network.cluster_port, PortKind::Cluster, None, "cluster-port"),
-        (config.tls.port, PortKind::Client, tls, "tls-port"),
-        (config.tls.cluster_port, PortKind::Cluster, tls, "tls-cluster-port"),
-    ];
-    let mut entrances = Vec::new();
-    for (number, port, tls, setting) in ports.into_iter().filter(|(number, ..)| *number != 0) {
-        for &ip in &network.bind {
-            let listener = Arc::new(port::open(SocketAddr::new(ip, number).to_string(), setting).await?);
-            entrances.push(Entrance { listener, port, tls: tls.cloned() });
-        }
-    }
-    Ok(entrances)
-}
-
-/// `met`: where the node of the data directory was told to join while it ran.
-fn options(config: &Config, tls: Option<&Arc<Tls>>, met: Vec<String>) -> ClusterOptions {
-    let (network, cluster, timing) = (&config.network, &config.cluster, &config.timing);
-    let join_timeout = if met.is_empty() { JOIN_TIMEOUT } else { Duration::MAX };
-    let join: Vec<String> = met.into_iter().chain(cluster.join.iter().map(ToString::to_string)).collect();
-    let bind = network.bind.first().copied().unwrap_or(IpAddr::from([127, 0, 0, 1]));
-    ClusterOptions {
-        dir: config.storage.dir.clone(),
-        listen: SocketAddr::new(bind, network.peer_port).to_string(),
-        addresses: Addresses {
-            host: announced_host(config, bind, join.first()),
-            peer_host: network.announce_peer_host.clone(),
-            client: announced_port(network.announce_port, network.port),
-            cluster: announced_port(network.announce_cluster_port, network.cluster_port),
-            peer: announced_port(network.announce_peer_port, network.peer_port),
-            client_tls: announced_port(config.tls.announce_port, config.tls.port),
-            cluster_tls: announced_port(config.tls.announce_cluster_port, config.tls.cluster_port),
-        },
-        join,
-        join_timeout,
-        zone: cluster.zone.clone(),
-        weight: cluster.weight,
-        databases: config.limits.databases,
-        partitions: cluster.partitions,
-        replication: cluster.replication,
-        loss_policy: cluster.loss_policy,
-        timing: Timing {
-            heartbeat: timing.heartbeat,
-            lease: timing.lease,
-            confirm_window: timing.confirm_window,
-            drift_permille: u32::from(timing.drift_percent) * 10,
-            drift_fixed: timing.drift_margin,
-            rereplicate_after: cluster.rereplicate_after,
-            raft_heartbeat: timing.raft_heartbeat,
-            raft_election: timing.raft_election,
-            ..Timing::default()
-        },
-        connect_timeout: network.connect_timeout,
-        tls: NodeTls { own: tls.cloned(), is_between_nodes: config.tls.cluster },
-        peer_version: cluster.peer_version,
-        secret: (!cluster.secret.is_empty()).then(|| cluster.secret.0.clone().into()),
-    }
-}
-
-/// What others are told: what was set, else what is listened on. A port that is off stays so.
-fn announced_port(set: u16, listened: u16) -> u16 {
-    if set == 0 || listened == 0 { listened } else { set }
-}
-
-/// What others are told: what was set, else the address that is listened on, else the one that leads to
-/// the cluster that is joined.
-fn announced_host(config: &Config, bind: IpAddr, seed: Option<&String>) -> String {
-    if !config.network.announce_host.is_empty() {
-        return config.network.announce_host.clone();
-    }
-    if !bind.is_unspecified() {
-        return bind.to_string();
-    }
-    let towards = seed.and_then(|seed| {
-        let socket = UdpSocket::bind((bind, 0)).ok()?;
-        // Connecting a datagram socket sends nothing; it only picks the way.
-        socket.connect(seed).ok()?;
-        Some(socket.local_addr().ok()?.ip().to_string())
-    });
-    towards.unwrap_or_else(|| {
-        tracing::warn!(
-            "listening on all addresses, announcing 127.0.0.1: set --announce-host for other machines"
-        );
-        "127.0.0.1".to_owned()
-    })
-}
-
-fn raise_descriptor_limit(wanted: u64) {
-    match rlimit::increase_nofile_limit(wanted) {
-        Ok(limit) if limit < wanted => {
-            tracing::warn!(limit, wanted, "fewer file descriptors than maxclients needs; raise ulimit -n");
-        }
-        Ok(_) => {}
-        Err(error) => tracing::warn!(%error, "cannot raise the limit of file descriptors"),
     }
 }

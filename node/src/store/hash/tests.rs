@@ -1,0 +1,74 @@
+//! Hashes against a map.
+
+use std::collections::HashMap;
+
+use super::*;
+use proptest::prelude::*;
+
+fn name(number: u16) -> Vec<u8> {
+    // Every seventh is too long for a packed hash.
+    let length = if number % 7 == 6 { 70 } else { 1 };
+    number.to_string().repeat(length).into_bytes()
+}
+
+#[test]
+fn a_long_value_that_is_held_is_kept_where_it_is_and_counted() {
+    let (mut hash, held) = (Hash::default(), Bytes::from(vec![7; 1 << 20]));
+    hash.apply_held(&HashChange::Set { field: b"f", value: &held }, Some(&held));
+    assert_eq!(hash.view().get(b"f").map(<[u8]>::as_ptr), Some(held.as_ptr()));
+    assert_eq!(hash.heap_bytes() >> 16, held.len() >> 16);
+    hash.apply(&HashChange::Set { field: b"f", value: b"short" });
+    assert!(held.is_unique() && hash.heap_bytes() < 4096);
+}
+
+proptest! {
+    #[test]
+    fn it_behaves_like_a_map(
+        steps in proptest::collection::vec((0..5u8, 0..900u16, any::<u16>()), 1..1200),
+        has_long in any::<bool>(),
+    ) {
+        let (mut hash, mut model) = (Hash::default(), HashMap::new());
+        for (kind, field, value) in steps {
+            let field = if has_long { name(field) } else { field.to_string().into_bytes() };
+            let value = name(if has_long { value } else { value % 5 });
+            if kind == 0 {
+                hash.apply(&HashChange::Delete { field: &field });
+                model.remove(&field);
+            } else {
+                hash.apply(&HashChange::Set { field: &field, value: &value });
+                model.insert(field.clone(), value.clone());
+            }
+            prop_assert_eq!(hash.view().get(&field), model.get(&field).map(Vec::as_slice));
+        }
+        prop_assert_eq!(hash.view().len(), model.len());
+        prop_assert!(hash.view().iter().all(|(field, value)| model.get(field).map(Vec::as_slice) == Some(value)));
+        prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at).map(|(field, value)| (field, value.bytes())) == Some(pair)));
+        if let Form::Table(table) = hash.form {
+            prop_assert_eq!(table.texts, table.fields.iter().map(Field::len).collect());
+        }
+    }
+
+    #[test]
+    fn a_walk_sees_what_stays(
+        removed in proptest::collection::vec(0..700usize, 0..200),
+        count in 1..100usize,
+    ) {
+        let mut hash = Hash::default();
+        for number in 0..700 {
+            hash.apply(&HashChange::Set { field: &name(number), value: b"" });
+        }
+        let (mut cursor, mut seen, mut gone) = (0, Vec::new(), removed.iter());
+        loop {
+            let scan = hash.view().scan(cursor, count);
+            seen.extend(scan.indexes.filter_map(|index| hash.view().nth(index)).map(|(field, _)| field.to_vec()));
+            cursor = scan.next;
+            if let Some(&number) = gone.next() {
+                hash.apply(&HashChange::Delete { field: &name(number as u16) });
+            }
+            if cursor == 0 {
+                break;
+            }
+        }
+        prop_assert!(hash.view().iter().all(|(field, _)| seen.iter().any(|seen| seen == field)));
+    }
+}

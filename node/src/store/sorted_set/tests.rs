@@ -1,0 +1,105 @@
+//! Sorted sets against a model.
+
+use std::collections::{BTreeSet, HashMap};
+
+use super::*;
+use proptest::prelude::*;
+
+#[derive(Default)]
+struct Model {
+    scores: HashMap<Vec<u8>, Score>,
+    order: BTreeSet<(Score, Vec<u8>)>,
+}
+
+impl Model {
+    fn remove(&mut self, member: &[u8]) {
+        if let Some(score) = self.scores.remove(member) {
+            self.order.remove(&(score, member.to_vec()));
+        }
+    }
+
+    fn put(&mut self, member: &[u8], score: Score) {
+        self.remove(member);
+        self.scores.insert(member.to_vec(), score);
+        self.order.insert((score, member.to_vec()));
+    }
+
+    fn compare(&self, set: SortedSetRef<'_>) -> Result<(), TestCaseError> {
+        let order: Vec<(&[u8], Score)> =
+            self.order.iter().map(|(score, member)| (&member[..], *score)).collect();
+        prop_assert!(set.upwards(0).eq(order.iter().copied()));
+        let step = (order.len() / 5).max(1);
+        for (rank, (member, score)) in order.iter().enumerate().step_by(step) {
+            prop_assert_eq!(set.rank(member), Some(rank));
+            prop_assert_eq!(set.score(member), Some(*score));
+            prop_assert!(set.upwards(rank).eq(order[rank..].iter().copied()));
+            prop_assert!(set.downwards(rank).eq(order[..=rank].iter().rev().copied()));
+            let below = order.iter().filter(|(_, other)| other < score).count();
+            prop_assert_eq!(set.count_by_score(|other| other < *score), below);
+        }
+        prop_assert_eq!(set.upwards(order.len()).chain(set.downwards(order.len())).count(), 0);
+        prop_assert!(set.iter().enumerate().all(|(at, pair)| set.nth(at) == Some(pair)));
+        prop_assert_eq!(set.iter().count(), order.len());
+        let collected: SortedSet = set.iter().collect();
+        prop_assert_eq!(collected.view(), set);
+        Ok(())
+    }
+}
+
+fn number(kind: u8, value: i16) -> Score {
+    let number = match kind {
+        0 => f64::INFINITY,
+        1 => f64::NEG_INFINITY,
+        2 => -0.0,
+        3 => f64::from(value) / 3.0,
+        _ => f64::from(value % 5),
+    };
+    Score::new(number).unwrap()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn it_behaves_like_an_ordered_set(
+        steps in proptest::collection::vec((0..4u8, 0..2000u16, 0..9u8, any::<i16>()), 1..3000),
+        members in proptest::sample::select(vec![40u16, 130, 2000]),
+    ) {
+        let (mut set, mut model) = (SortedSet::default(), Model::default());
+        for (what, member, kind, value) in steps {
+            let member = format!("m{}", member % members).into_bytes();
+            if what == 0 {
+                set.apply(&SortedSetChange::Remove { member: &member });
+                model.remove(&member);
+            } else {
+                let score = number(kind, value);
+                set.apply(&SortedSetChange::Put { member: &member, score });
+                model.put(&member, score);
+            }
+        }
+        model.compare(set.view())?;
+        if let Form::Table(table) = &set.0 {
+            prop_assert_eq!(table.texts, model.scores.keys().map(Vec::len).collect());
+            prop_assert_eq!(table.ranks.upwards(0).count(), set.view().len());
+        }
+        for member in model.scores.clone().into_keys().skip(3) {
+            set.apply(&SortedSetChange::Remove { member: &member });
+            model.remove(&member);
+        }
+        model.compare(set.view())?;
+    }
+}
+
+#[test]
+fn encodings_are_those_of_redis() {
+    let mut set = SortedSet::default();
+    (0..128).for_each(|number: u16| set.put(number.to_string().as_bytes(), Score::ONE));
+    set.put(b"7", Score::default());
+    assert_eq!(set.view().encoding(), "listpack");
+    set.put(b"more", Score::ONE);
+    assert_eq!(set.view().encoding(), "skiplist");
+    let mut set = SortedSet::default();
+    set.put(&[0; 64], Score::ONE);
+    assert_eq!(set.view().encoding(), "listpack");
+    set.put(&[0; 65], Score::ONE);
+    assert_eq!(set.view().encoding(), "skiplist");
+}
