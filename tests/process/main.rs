@@ -27,6 +27,7 @@ mod kill;
 mod large;
 mod limit;
 mod meet;
+mod memory;
 mod notable;
 mod pause;
 mod pipelines;

@@ -25,7 +25,8 @@ pub const NAME_BYTES_MAX: usize = 1024;
 
 /// A connection that is silent for so long gives its buffers back.
 pub(super) const BUFFERS_KEPT: Duration = Duration::from_secs(1);
-/// One that has sent nothing of a long request for so long has stalled.
+/// One that has sent nothing of a long request for so long has stalled, or is as slow: two looks at what clients hold
+/// (`hoard`), in which others send megabytes.
 const STALLED: Duration = Duration::from_millis(20);
 
 /// What a client is at the moment, for the `flags` of `CLIENT LIST`.

@@ -65,10 +65,10 @@ fn allowed(limit: u64, held: u64, unexplained: u64) -> Option<u64> {
     is_over.then(|| (u128::from(limit) * u128::from(held) / u128::from(taken)) as u64)
 }
 
-/// Closes clients until the others hold no more than `limit`. How many.
+/// Closes those that hold most until the others hold no more than `limit`. How many.
 ///
-/// Those that have stalled go first: many of them would leave no room for one longer request that is coming quickly.
-/// Then those that hold most.
+/// Each that has stalled weighs as much as all of them that are left: many would leave no room for one longer request that
+/// is coming quickly.
 fn close_worst(mut clients: Vec<(u64, Arc<Client>)>, limit: u64, now: Tick) -> u64 {
     // What a client that is closed still holds is about to be free.
     clients.retain(|(_, client)| !client.is_killed());
@@ -77,10 +77,20 @@ fn close_worst(mut clients: Vec<(u64, Arc<Client>)>, limit: u64, now: Tick) -> u
         return 0;
     }
     clients.retain(|(_, client)| !client.has_flag(Flag::NoEvict));
-    // Each is asked once: it may change meanwhile.
-    clients.sort_by_cached_key(|(bytes, client)| Reverse((client.is_stalled(now), *bytes)));
+    clients.sort_unstable_by_key(|(bytes, _)| *bytes);
+    let mut stalled = 0;
+    let mut weigh = |bytes, client: &Client| {
+        if !client.is_stalled(now) {
+            return bytes;
+        }
+        stalled += bytes;
+        stalled
+    };
+    let mut weighed: Vec<_> =
+        clients.iter().map(|(bytes, client)| (weigh(*bytes, client), bytes, client)).collect();
+    weighed.sort_unstable_by_key(|(weight, ..)| Reverse(*weight));
     let mut closed = 0;
-    for (bytes, client) in clients {
+    for (_, bytes, client) in weighed {
         if held <= limit {
             break;
         }
@@ -132,12 +142,14 @@ mod tests {
     }
 
     #[test]
-    fn who_has_stalled_in_a_long_request_goes_before_who_sends_or_stands_in_line() {
-        let (places, now) = (holding(&[900_000, 800_000, 200_000, 100_000, 100]), Tick(1_000_000_000));
+    fn those_that_have_stalled_in_long_requests_go_first_while_together_they_hold_most() {
+        // One stands in line, one sends, four have stalled, and one has begun a short request.
+        let places = holding(&[900_000, 800_000, 400_000, 300_000, 200_000, 100_000, 100]);
+        let now = Tick(1_000_000_000);
         places[1..].iter().for_each(|place| place.client.set_rest(Rest::WithBuffers));
         places[1].client.heard(now);
-        assert_eq!(close(&places, 1_900_000, now), (1, vec![2]));
-        assert_eq!(close(&places, 1_000_000, now), (2, vec![0, 2, 3]));
+        assert_eq!(close(&places, 2_700_000, now), (1, vec![2]));
+        assert_eq!(close(&places, 2_300_000, now), (1, vec![0, 2]));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use korum_protocol::id::{Epoch, Position};
 use smallvec::SmallVec;
 
 use crate::store::HashPosition;
+use crate::store::gather::Mover;
 
 /// The last position of each era that a copy went through, oldest first; the last one is where it stands.
 pub type Path = SmallVec<[Position; 2]>;
@@ -72,6 +73,11 @@ impl History {
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.backlog.capacity() * size_of::<HashPosition>()
+    }
+
+    /// Moves the backlog, if it is scattered.
+    pub fn gather(&mut self, mover: &mut Mover) {
+        mover.queue(&mut self.backlog);
     }
 
     /// Effects are remembered, or (where there is nobody who could have missed them) not.

@@ -142,6 +142,7 @@ impl<'a> Change<'a> {
 
     /// Changes `value`. A value of another kind stays. `held`: its [`Self::long_item`], which is not copied then.
     pub(super) fn apply(&self, value: &mut Value, held: Option<&Bytes>) {
+        debug_assert!(held.is_none_or(|held| self.long_item().is_some_and(|item| item.len() == held.len())));
         match (self, value) {
             (Self::Hash(change), Value::Hash(hash)) => hash.apply_held(change, held),
             (Self::List(change), Value::List(list)) => list.apply_held(change, held),

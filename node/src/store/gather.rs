@@ -9,7 +9,7 @@
 //! What is used of a page is counted, so nothing has to be known of the allocator but the sizes of its pages; if they are
 //! others, or other things stand there too, something is moved in vain.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use korum_protocol::map::{PartitionId, Row};
 
 use super::allocator::{self, SHORT_BYTES_MAX, fitting};
 use super::limit::again::Again;
+use super::partition::Partition;
 use super::position::HashPosition;
 use super::value::{StringValue, Value};
 use super::xstream::StreamId;
@@ -105,6 +106,18 @@ impl Mover {
             moved.append(row);
             *row = moved;
             self.put(row.as_ptr(), bytes);
+        }
+    }
+
+    /// Moves the items of a queue.
+    pub fn queue<T>(&mut self, queue: &mut VecDeque<T>) {
+        let bytes = queue.capacity() * size_of::<T>();
+        // Any place in it tells the page: a short allocation lies in one.
+        if self.takes(queue.as_slices().0, bytes) {
+            let mut moved = VecDeque::with_capacity(queue.capacity());
+            moved.append(queue);
+            *queue = moved;
+            self.put(queue.as_slices().0, bytes);
         }
     }
 
@@ -271,5 +284,66 @@ async fn round(node: &Node) {
 /// Gathers in a partition until the mover is tired; true if it has come to the end, or somebody holds the partition: what
 /// a slow command holds has its turn in another round.
 fn step(node: &Node, id: PartitionId, cursor: &mut Cursor, mover: &mut Mover) -> bool {
-    node.store().try_lock(id).is_none_or(|mut held| held.keyspace.gather(cursor, mover))
+    node.store().try_lock(id).is_none_or(|mut held| held.gather(cursor, mover))
+}
+
+impl Partition {
+    /// Moves scattered allocations from the cursor on, until the mover is tired; true if it has come to the end.
+    fn gather(&mut self, cursor: &mut Cursor, mover: &mut Mover) -> bool {
+        if !self.keyspace.table.gather(cursor, mover) || mover.is_tired() {
+            return false;
+        }
+        // Each of thousands of partitions has these, and each of them would keep a page.
+        mover.row(&mut self.keyspace.table.segments);
+        self.keyspace.ghost.gather(mover);
+        self.history.gather(mover);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use korum_protocol::id::Epoch;
+
+    use super::*;
+    use crate::replication::history::History;
+    use crate::store::evict::Heat;
+    use crate::store::{Garbage, Keyspace, ValueRef};
+
+    #[test]
+    fn what_a_partition_counts_is_looked_at_once_and_stays_what_it_was() {
+        for (key_bytes, value_bytes) in [(8, 8), (8, 600), (600, 8)] {
+            let mut partition = Partition::new(Keyspace::new(7), History::new(32));
+            let Partition { keyspace, history, .. } = &mut partition;
+            history.keep(true);
+            history.begin(Epoch(1));
+            for number in 0..40 {
+                let key = vec![number; key_bytes];
+                let place = keyspace.place(&key);
+                keyspace.put(
+                    place,
+                    ValueRef::string(&vec![b'v'; value_bytes]),
+                    None,
+                    &mut Garbage::default(),
+                );
+                keyspace.ghost.note(place.position, Heat::default(), 40);
+                history.step(Some(place.position));
+            }
+            let held =
+                |partition: &Partition| partition.keyspace.memory_bytes() + partition.history.memory_bytes();
+            let (counted, backlog) = (held(&partition), partition.history.backlog().collect::<Vec<_>>());
+            let mut mover = Mover::default();
+            for is_counting in [true, false] {
+                let mut cursor = Cursor::START;
+                mover.is_counting = is_counting;
+                while !partition.gather(&mut cursor, &mut mover) {
+                    mover.left = 7;
+                }
+                let seen: usize = mover.used.values().sum();
+                assert!(counted <= seen && seen <= counted + counted / 8, "{seen} of {counted} bytes");
+            }
+            partition.keyspace.check();
+            assert!(held(&partition) == counted && partition.history.backlog().eq(backlog));
+        }
+    }
 }

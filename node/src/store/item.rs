@@ -13,7 +13,7 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 pub enum Item<'a> {
     /// It stands among others.
     Plain(&'a [u8]),
-    /// It is an allocation of its own, which can be held on to.
+    /// It stands apart, and can be held on to.
     Held(&'a Bytes),
 }
 
@@ -43,7 +43,7 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// Is it so long that collections keep it as an allocation of its own?
+    /// Is it so long that collections keep it apart?
     #[must_use]
     pub fn is_long(self) -> bool {
         self.len() >= HELD_BYTES_MIN

@@ -15,7 +15,6 @@ use super::database::{self, Databases};
 use super::entry::{Draft, EntryRef, Taken};
 use super::evict::Ghost;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
-use super::gather::{Cursor, Mover};
 use super::hash::HashChange;
 use super::notice::Classes;
 use super::parts::{Arriving, Leaving};
@@ -157,11 +156,6 @@ impl Keyspace {
     #[must_use]
     pub fn entry_bytes(&self) -> usize {
         self.table.entry_bytes()
-    }
-
-    /// Moves scattered allocations from the cursor on, until the mover is tired; true if it has come to the end.
-    pub(super) fn gather(&mut self, cursor: &mut Cursor, mover: &mut Mover) -> bool {
-        self.table.gather(cursor, mover)
     }
 
     /// The entry of `key` unless it is expired; changes nothing (for replicas, and for looking only).

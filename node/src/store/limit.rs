@@ -59,6 +59,8 @@ const LOOKS: usize = 30;
 const DATA_MIN: u64 = 32 << 20;
 /// What is wasted from which on what is left is moved together, in 1/1024 of the data.
 const WASTE_MIN: u64 = 48;
+/// The same with less data than [`DATA_MIN`], in 1/1024 of that: more than a node takes for itself after its start.
+const WASTE_MIN_OF_LITTLE: u64 = 256;
 /// The most that an allocator is taken to lose, in 1/1024 of the data.
 const LOSS_MAX: u64 = 512;
 /// By so much of that at most it rises between two looks. What is not counted and stays for half a second pushes data out
@@ -166,7 +168,7 @@ impl Limit {
         self.peak.load(Relaxed)
     }
 
-    /// What the allocator has lost at the last look, in 1/1024 of the data.
+    /// What the allocator has lost at the last look, in 1/1024 of the data, or of 32 MiB where there is little.
     #[must_use]
     pub fn waste(&self) -> u64 {
         self.waste.load(Relaxed)
@@ -177,23 +179,28 @@ impl Limit {
         self.wasteful.notified().await;
     }
 
+    fn note_waste(&self, waste: u64, tolerated: u64) {
+        self.waste.store(waste, Relaxed);
+        if waste > tolerated {
+            self.wasteful.notify_one();
+        }
+    }
+
     /// Resident memory was looked at, with so much data; `looks`: the losses of the last looks.
     fn learn(&self, resident: u64, data: u64, looks: &mut VecDeque<u64>) {
         // Not by the data alone: a loss that has pushed it below that would be forgotten, and learned again.
         if self.with_loss(data) < DATA_MIN {
             looks.clear();
             self.loss.store(0, Relaxed);
-            self.waste.store(0, Relaxed);
+            let waste = resident.saturating_sub(self.base.load(Relaxed) + data) * 1024 / DATA_MIN;
+            self.note_waste(waste, WASTE_MIN_OF_LITTLE);
             // With less in memory than there is data, a part of it lies in swap: that tells nothing of the rest.
             if let Some(rest) = resident.checked_sub(data).filter(|rest| *rest > 0) {
                 self.base.fetch_min(rest, Relaxed);
             }
         } else {
             let loss = resident.saturating_sub(self.base.load(Relaxed) + data).saturating_mul(1024) / data;
-            self.waste.store(loss, Relaxed);
-            if loss > WASTE_MIN {
-                self.wasteful.notify_one();
-            }
+            self.note_waste(loss, WASTE_MIN);
             if looks.len() == LOOKS {
                 looks.pop_front();
             }

@@ -3,7 +3,7 @@
 //! For: turning a slice of a received buffer into a value that the store owns.
 //! Not here: receiving (`net`), what is kept (`value`).
 //!
-//! A value that shares a buffer keeps the whole buffer; so only one that is most of it may. The long strings of a
+//! A value that shares a buffer keeps the whole buffer; so only one that is nearly all of it may: the rest is counted nowhere. The long strings of a
 //! buffer with several are copied out beforehand, a piece at a time, where nobody waits.
 
 use std::ops::Range;
@@ -13,6 +13,8 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 
 /// Bytes copied before other tasks of the thread get their turn: a few hundred microseconds.
 const COPY_BYTES: usize = 1 << 20;
+/// What a string keeps of a buffer beside itself is this part of it at most.
+const REST_PART: usize = 32;
 
 /// A received buffer, and copies of the long strings in it that do not make it up.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +43,7 @@ impl Source {
     }
 
     fn may_share(&self, length: usize) -> bool {
-        length >= HELD_BYTES_MIN && 2 * length >= self.buffer.len()
+        length >= HELD_BYTES_MIN && length + length / REST_PART >= self.buffer.len()
     }
 
     /// Copies the long strings among `ranges` that may not share the buffer; other tasks get their turn meanwhile.
@@ -99,12 +101,13 @@ mod tests {
     const LONG: usize = HELD_BYTES_MIN;
 
     #[tokio::test]
-    async fn a_string_shares_the_buffer_only_if_it_is_most_of_it() {
-        let buffer = Bytes::from((0..5 * LONG).map(|at| at as u8).collect::<Vec<u8>>());
+    async fn a_string_shares_the_buffer_only_if_it_is_nearly_all_of_it() {
+        let buffer = Bytes::from((0..42 * LONG).map(|at| at as u8).collect::<Vec<u8>>());
         let mut source = Source::of(buffer.clone());
-        source.copy_out([0..LONG, LONG..4 * LONG, 4 * LONG..4 * LONG + 9].into_iter()).await;
+        source.copy_out([0..LONG, LONG..42 * LONG - 9, 42 * LONG - 9..42 * LONG].into_iter()).await;
         let is_in = |bytes: &Bytes| source.position(bytes).is_some();
-        let (most, some, short) = (&buffer[LONG..4 * LONG], &buffer[..LONG], &buffer[4 * LONG..4 * LONG + 9]);
+        let (most, some, short) = (&buffer[LONG..42 * LONG - 9], &buffer[..LONG], &buffer[42 * LONG - 9..]);
+        assert!(!is_in(&source.keep(&most[LONG..])), "it would keep a twentieth more");
         assert!(is_in(&source.keep(most)) && !is_in(&source.keep(some)) && !is_in(&source.keep(short)));
         assert_eq!(source.keep(some).as_ptr(), source.keep(some).as_ptr(), "it was copied once, before");
         for part in [most, some, short] {

@@ -4,7 +4,7 @@
 //! Not here: the entries (`entry`).
 
 use super::gather::{Cursor, Mover, Pieces};
-use super::value::Value;
+use super::value::{StringValue, Value};
 
 /// No place.
 const NONE: u32 = u32::MAX;
@@ -16,6 +16,13 @@ pub(super) struct Far {
     /// Unix ms.
     pub(super) deadline_ms: Option<u64>,
     pub(super) value: Value,
+}
+
+impl Default for Far {
+    /// What is left in a box while it is moved.
+    fn default() -> Self {
+        Self { key: Box::default(), deadline_ms: None, value: Value::String(StringValue::Integer(0)) }
+    }
 }
 
 /// What is kept beside a packed entry.
@@ -162,9 +169,14 @@ impl WideValues {
                     value.gather(cursor.piece, mover);
                     cursor.piece += 1;
                 }
+                if let Wide::Far(far) = wide {
+                    mover.boxed(far);
+                    mover.slice(&mut far.key);
+                }
             }
             (cursor.value, cursor.piece) = (cursor.value + 1, 0);
         }
+        mover.row(&mut self.rooms);
         true
     }
 

@@ -8,6 +8,7 @@
 
 use super::heat::{Heat, USES_BITS};
 use crate::store::HashPosition;
+use crate::store::gather::Mover;
 
 /// The bits of a place that hold the uses; the others hold the fingerprint.
 const USES: u16 = (1 << USES_BITS) - 1;
@@ -34,6 +35,11 @@ impl Ghost {
     /// All its allocations, bytes.
     pub fn heap_bytes(&self) -> usize {
         self.prints.capacity() * size_of::<u16>()
+    }
+
+    /// Moves its allocation, if that is scattered.
+    pub fn gather(&mut self, mover: &mut Mover) {
+        mover.row(&mut self.prints);
     }
 
     /// Remembers a key, in up to as many places as there are keys (`len`).
