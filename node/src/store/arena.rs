@@ -31,7 +31,7 @@ thread_local! {
     static SPARE: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A chunk of so many bytes, which may be any.
+/// A chunk of so many bytes; it need not hold zeros.
 fn new_chunk(bytes: usize) -> Box<[u8]> {
     let spare = if bytes == CHUNK_BYTES { SPARE.with_borrow_mut(Vec::pop) } else { None };
     spare.unwrap_or_else(|| vec![0; bytes].into())

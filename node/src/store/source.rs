@@ -3,8 +3,8 @@
 //! For: turning a slice of a received buffer into a value that the store owns.
 //! Not here: receiving (`net`), what is kept (`value`).
 //!
-//! A value that shares a buffer keeps the whole buffer; so only one that is nearly all of it may: the rest is counted nowhere. The long strings of a
-//! buffer with several are copied out beforehand, a piece at a time, where nobody waits.
+//! A value that shares a buffer keeps the whole buffer; so only one that is nearly all of it may: the rest is counted
+//! nowhere. The long strings of a buffer with several are copied out beforehand, a piece at a time, where nobody waits.
 
 use std::ops::Range;
 
