@@ -4,7 +4,11 @@
 
 #[cfg(not(feature = "sim"))]
 mod system {
+    use std::io;
     use std::time::Duration;
+
+    use rustix::io::Errno;
+    use rustix::net::SendFlags;
 
     pub use std::net::TcpStream as DetachedStream;
     pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -20,7 +24,7 @@ mod system {
     ///
     /// # Errors
     /// When nobody knows the name.
-    pub async fn resolve(address: &str) -> std::io::Result<impl Iterator<Item = std::net::SocketAddr>> {
+    pub async fn resolve(address: &str) -> io::Result<impl Iterator<Item = std::net::SocketAddr>> {
         tokio::net::lookup_host(address).await
     }
 
@@ -28,7 +32,7 @@ mod system {
     ///
     /// # Errors
     /// When the system refuses, which means that the connection is already broken.
-    pub fn tune(stream: &TcpStream) -> std::io::Result<()> {
+    pub fn tune(stream: &TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)?;
         let keepalive = socket2::TcpKeepalive::new()
@@ -55,6 +59,20 @@ mod system {
         }
     }
 
+    /// Hands the system as much as it takes without waiting; how many bytes that is.
+    ///
+    /// It asks the kernel itself: the way through tokio, mio, `std` and the C library is cold again after each call.
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    #[inline]
+    pub fn offer(stream: &mut impl AsRef<TcpStream>, bytes: &[u8]) -> io::Result<usize> {
+        match rustix::net::send(stream.as_ref(), bytes, SendFlags::NOSIGNAL) {
+            Err(Errno::AGAIN) => Ok(0),
+            taken => Ok(taken?),
+        }
+    }
+
     /// Has the other side closed, behind what there is to read? To be asked when there is something.
     pub async fn is_ended(stream: &TcpStream) -> bool {
         stream.ready(tokio::io::Interest::READABLE).await.is_ok_and(|ready| ready.is_read_closed())
@@ -63,6 +81,18 @@ mod system {
     #[cfg(test)]
     mod tests {
         use super::*;
+
+        #[tokio::test]
+        async fn a_socket_takes_offers_until_it_is_full_and_none_when_it_is_broken() {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (receiver, _) = listener.accept().await.unwrap();
+            let offers = std::iter::repeat_with(|| offer(&mut sender, &[7; 4099]).unwrap());
+            assert!(offers.take_while(|&taken| taken > 0).sum::<usize>() >= 4099);
+            drop(receiver);
+            sender.readable().await.unwrap();
+            assert!(offer(&mut sender, b"more").is_err());
+        }
 
         #[tokio::test]
         async fn any_silence_may_be_asked_for() {
@@ -89,6 +119,12 @@ mod system {
 
 #[cfg(feature = "sim")]
 mod system {
+    use std::io;
+    use std::pin::Pin;
+    use std::task::{Context, Poll, Waker};
+
+    use tokio::io::AsyncWrite;
+
     pub use crate::env::simulated::stream::{
         OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, TcpStream as DetachedStream,
     };
@@ -97,7 +133,7 @@ mod system {
     ///
     /// # Errors
     /// When it is none.
-    pub async fn resolve(address: &str) -> std::io::Result<impl Iterator<Item = std::net::SocketAddr>> {
+    pub async fn resolve(address: &str) -> io::Result<impl Iterator<Item = std::net::SocketAddr>> {
         Ok(std::iter::once(crate::env::simulated::stream::Address::resolve(address)?))
     }
 
@@ -105,12 +141,23 @@ mod system {
     ///
     /// # Errors
     /// Never.
-    pub fn tune(_: &TcpStream) -> std::io::Result<()> {
+    pub fn tune(_: &TcpStream) -> io::Result<()> {
         Ok(())
     }
 
     /// The same.
     pub fn tune_client(_: &TcpStream, _: std::time::Duration) {}
+
+    /// Writes as much as the wire takes without waiting; how many bytes that is.
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    pub fn offer(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<usize> {
+        match Pin::new(stream).poll_write(&mut Context::from_waker(Waker::noop()), bytes) {
+            Poll::Ready(taken) => taken,
+            Poll::Pending => Ok(0),
+        }
+    }
 
     /// Nobody knows here before it is read.
     pub async fn is_ended(_: &TcpStream) -> bool {
@@ -119,6 +166,6 @@ mod system {
 }
 
 pub use system::{
-    DetachedStream, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, is_ended, resolve, tune,
+    DetachedStream, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, is_ended, offer, resolve, tune,
     tune_client,
 };

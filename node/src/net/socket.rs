@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use crate::env::transport::{OwnedReadHalf, OwnedWriteHalf, TcpStream, is_ended};
+use crate::env::transport::{OwnedReadHalf, OwnedWriteHalf, TcpStream, is_ended, offer};
 
 /// What TLS stands on, whichever side began.
 pub type TlsStream = tokio_rustls::TlsStream<Carrier>;
@@ -82,10 +82,7 @@ impl Socket {
     #[inline]
     pub fn offer(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Self::Plain(stream) = self else { return Ok(0) };
-        match Pin::new(stream).poll_write(&mut Context::from_waker(Waker::noop()), bytes) {
-            Poll::Ready(taken) => taken,
-            Poll::Pending => Ok(0),
-        }
+        offer(stream, bytes)
     }
 
     /// Moves it to the runtime that this is called on.
@@ -176,7 +173,12 @@ impl WriteHalf {
     /// When the connection is broken.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            Self::Plain(half) => half.write_all(bytes).await,
+            Self::Plain(half) => {
+                let taken = offer(half, bytes)?;
+                // Who never has to wait for the socket gives other tasks their turn all the same.
+                tokio::task::coop::consume_budget().await;
+                half.write_all(&bytes[taken..]).await
+            }
             Self::Tls(half) => {
                 half.write_all(bytes).await?;
                 half.flush().await
