@@ -10,12 +10,15 @@ use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 #[cfg(not(feature = "sim"))]
 use tokio::runtime::Builder;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+use crate::env::{Clock, Tick};
 
 /// Stack of a worker: twice what Redis' own thread has, since a script may nest calls of C functions, some with buffers
 /// of 8 KiB, 200 deep. Only what is used takes memory.
@@ -37,7 +40,38 @@ fn give_way() {
     let _ = rustix::process::nice(NICE_ASIDE);
 }
 
+/// What a thread has not given away within so long a time, it cannot give later.
+const COURTESY_KEPT: Duration = Duration::from_millis(100);
+
+/// Lets threads that are ready go first; to be called between two pieces of work that nobody waits for, with no lock held.
+/// `nice` alone does not: Linux leaves a thread its slice of some milliseconds. Three quarters of the time are given away at
+/// most, so the work ends on a busy machine too.
+pub fn let_others_go_first() {
+    let (clock, courtesy) = (Clock::system(), COURTESY.get());
+    let began = clock.now();
+    if began >= courtesy.next {
+        std::thread::yield_now();
+        COURTESY.set(courtesy.after(began, clock.now()));
+    }
+}
+
+/// What a thread has given away.
+#[derive(Clone, Copy)]
+struct Courtesy {
+    /// It gives nothing more before this moment.
+    next: Tick,
+}
+
+impl Courtesy {
+    /// Others had the processor between these moments.
+    fn after(self, began: Tick, ended: Tick) -> Self {
+        let rested = Tick(began.0.saturating_sub(COURTESY_KEPT.as_nanos() as u64));
+        Self { next: self.next.max(rested) + ended.since(began) * 4 / 3 }
+    }
+}
+
 thread_local! {
+    static COURTESY: Cell<Courtesy> = const { Cell::new(Courtesy { next: Tick(0) }) };
     static WORKER: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -160,5 +194,25 @@ impl Executor {
     /// Ends all worker threads and their tasks.
     pub fn stop(&self) {
         self.stop.send_replace(true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn on_a_busy_machine_three_quarters_of_the_time_are_given_away() {
+        let (mut courtesy, start) = (Courtesy { next: Tick(0) }, Tick(1 << 40));
+        let (mut now, mut given) = (start, Duration::ZERO);
+        while now.since(start) < Duration::from_secs(10) {
+            if now >= courtesy.next {
+                let slices = Duration::from_millis(9);
+                courtesy = courtesy.after(now, now + slices);
+                (now, given) = (now + slices, given + slices);
+            }
+            now = now + Duration::from_micros(200);
+        }
+        assert!((7_500..7_600).contains(&given.as_millis()), "{given:?}");
     }
 }

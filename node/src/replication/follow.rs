@@ -28,7 +28,7 @@ use super::message::{self, Acknowledged, Answer, Body, Compared, HEADER_BYTES, M
 use super::replica;
 use super::session::{ANSWER, LARGE_MESSAGES, MESSAGES};
 use crate::admin::stats::Counter;
-use crate::executor::worker_number;
+use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError};
 use crate::node::Node;
 use crate::store::row::AT_ONCE;
@@ -290,6 +290,13 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
             replica::receive(&mut partition, node.id(), sender, row, &message, &source, &mut garbage)
         };
         compared.extend(answer.map_err(|error| error.to_string())?);
+        // A move can wait; a copy that is missing, or that clients wait for, cannot.
+        if message.is_streamed()
+            && row.holders.len() >= row.replica_set.len()
+            && !row.holders.contains(&node.id())
+        {
+            let_others_go_first();
+        }
         let used = before - input.len();
         left_before_pause = left_before_pause.saturating_sub(used);
         if left_before_pause == 0 {

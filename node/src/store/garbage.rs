@@ -59,6 +59,12 @@ impl Garbage {
         self.tables.append(&mut other.tables);
     }
 
+    /// Is all that a partition held among it?
+    #[must_use]
+    pub fn has_table(&self) -> bool {
+        !self.tables.is_empty()
+    }
+
     /// Nothing is kept: it need not be handed anywhere.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -3,16 +3,25 @@
 //! For: freeing what was deleted without stalling a worker.
 
 use std::io;
-use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Garbage;
+use crate::executor::let_others_go_first;
 
-/// Pieces of garbage that may wait; beyond that the worker that made it drops it itself.
+/// Pieces of garbage that may wait; beyond that the worker that made one drops it itself. Whole partitions are not counted:
+/// all of them come at once, and take longer to be filled again than to be dropped.
 const WAITING_MAX: usize = 1024;
+
+/// Garbage, and its place among those that are counted.
+type Piece = (Garbage, Option<OwnedSemaphorePermit>);
 
 /// A thread that only drops.
 pub struct Janitor {
-    sender: SyncSender<Garbage>,
+    sender: Sender<Piece>,
+    places: Arc<Semaphore>,
 }
 
 impl Janitor {
@@ -21,24 +30,59 @@ impl Janitor {
     /// # Errors
     /// When the system gives no thread.
     pub fn start() -> io::Result<Self> {
-        let (sender, receiver) = sync_channel::<Garbage>(WAITING_MAX);
+        let (janitor, pieces) = Self::new();
         // In a simulation nothing may depend on a second thread: whoever makes garbage drops it.
         if !cfg!(feature = "sim") {
-            std::thread::Builder::new()
-                .name("korum-janitor".into())
-                .spawn(move || receiver.into_iter().for_each(drop))?;
+            std::thread::Builder::new().name("korum-janitor".into()).spawn(move || drop_all(pieces))?;
         }
-        Ok(Self { sender })
+        Ok(janitor)
+    }
+
+    fn new() -> (Self, Receiver<Piece>) {
+        let (sender, pieces) = channel();
+        (Self { sender, places: Arc::new(Semaphore::new(WAITING_MAX)) }, pieces)
     }
 
     /// Drops it later, elsewhere.
     pub fn drop_later(&self, garbage: Garbage) {
-        if garbage.is_empty() {
-            return;
+        if garbage.has_table() {
+            let _ = self.sender.send((garbage, None));
+        } else if !garbage.is_empty()
+            && let Ok(place) = Arc::clone(&self.places).try_acquire_owned()
+        {
+            let _ = self.sender.send((garbage, Some(place)));
         }
-        match self.sender.try_send(garbage) {
-            Ok(()) => {}
-            Err(TrySendError::Full(garbage) | TrySendError::Disconnected(garbage)) => drop(garbage),
+    }
+}
+
+fn drop_all(pieces: Receiver<Piece>) {
+    for (garbage, _place) in pieces {
+        let was_table = garbage.has_table();
+        drop(garbage);
+        if was_table {
+            let_others_go_first();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::store::{Keyspace, ValueRef};
+
+    #[test]
+    fn partitions_always_find_a_place_and_take_none_from_values() {
+        let (janitor, pieces) = Janitor::new();
+        let long = Bytes::from(vec![0; 1 << 20]);
+        for _ in 0..2 * WAITING_MAX {
+            let mut keyspace = Keyspace::new(7);
+            keyspace.put(keyspace.place(b"k"), ValueRef::string(b"v"), None, &mut Garbage::default());
+            janitor.drop_later(keyspace.clear());
+            janitor.drop_later([long.clone()].into_iter().collect());
+        }
+        let (tables, values): (Vec<_>, Vec<_>) = pieces.try_iter().partition(|piece| piece.0.has_table());
+        assert_eq!((tables.len(), values.len()), (2 * WAITING_MAX, WAITING_MAX));
     }
 }
