@@ -229,6 +229,17 @@ impl Rope {
         pieces.iter().for_each(|piece| out.extend_from_slice(piece));
         out.freeze()
     }
+
+    /// The same bytes; if all were copied in and they are many, as one string that is handed on without another copy.
+    #[must_use]
+    pub fn into_held(self) -> Self {
+        if !self.is_flat() || self.len() < HELD_BYTES_MIN {
+            return self;
+        }
+        let mut held = Self::new();
+        held.push(self.into_bytes());
+        held
+    }
 }
 
 impl From<BytesMut> for Rope {

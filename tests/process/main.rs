@@ -25,6 +25,7 @@ mod intake;
 mod join;
 mod kill;
 mod large;
+mod lengthy;
 mod limit;
 mod meet;
 mod memory;

@@ -4,13 +4,10 @@
 //! Not here: how a hash is kept (`store::hash`).
 //! Next: `random_field` picks by chance.
 
-use korum_protocol::limits::BULK_BYTES_MAX;
-
 use super::args::{integer, wrong_number};
 use super::scan::{self, reply_head};
-use super::string::REPLY_TOO_LARGE;
 use super::string::float::LongDouble;
-use super::{Call, Stop, reply_item};
+use super::{Call, Stop, reply_item, reply_items};
 use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, integer as text};
 
 mod field_deadline;
@@ -54,7 +51,10 @@ fn set_all(call: &mut Call<'_>, command: &str) -> Result<i64, Stop> {
     let (before, args) = (call.read_collection::<Hash>(place)?.map_or(0, HashRef::len), call.args);
     let after = call.edit(place, Kind::Hash, |hash| {
         for index in (2..args.len()).step_by(2) {
-            hash.change(Change::Hash(HashChange::Set { field: &args[index], value: &args[index + 1] }));
+            hash.change(Change::Hash(HashChange::Set {
+                field: &args[index],
+                value: Item::Plain(&args[index + 1]),
+            }));
         }
         hash.view::<Hash>().len()
     });
@@ -68,7 +68,7 @@ pub fn hsetnx(call: &mut Call<'_>) {
         let (place, field, value) = (call.place(1), call.arg(2), call.arg(3));
         let is_new = call.read_collection::<Hash>(place)?.is_none_or(|hash| hash.get(field).is_none());
         if is_new {
-            call.change(place, Change::Hash(HashChange::Set { field, value }));
+            call.change(place, Change::Hash(HashChange::Set { field, value: value.into() }));
             call.notify(Classes::HASH, "hset", place);
         }
         call.reply.integer(i64::from(is_new));
@@ -91,16 +91,8 @@ pub fn hmget(call: &mut Call<'_>) {
     call.answer(|call| {
         let (place, args) = (call.place(1), call.args);
         let (hash, reply) = call.read_beside::<Hash>(place)?;
-        let start = reply.mark();
-        reply.array(args.len() - 2);
-        for index in 2..args.len() {
-            if reply.written_since(start) > BULK_BYTES_MAX {
-                reply.take_back(start);
-                return Err(REPLY_TOO_LARGE.into());
-            }
-            reply_item(reply, hash.and_then(|hash| hash.item(&args[index])));
-        }
-        Ok(())
+        let items = args.iter().skip(2).map(|field| hash.and_then(|hash| hash.item(field)));
+        reply_items(reply, args.len() - 2, items)
     });
 }
 
@@ -203,7 +195,7 @@ pub fn hdel(call: &mut Call<'_>) {
 fn set_kept(call: &mut Call<'_>, field: &[u8], value: &[u8]) -> Result<(), Stop> {
     let place = call.place(1);
     let deadline_ms = call.read_collection::<Hash>(place)?.and_then(|hash| hash.deadline(field));
-    call.change(place, Change::Hash(HashChange::Set { field, value }));
+    call.change(place, Change::Hash(HashChange::Set { field, value: value.into() }));
     if deadline_ms.is_some() {
         call.change(place, Change::Hash(HashChange::Deadline { field, deadline_ms }));
     }

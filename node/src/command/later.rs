@@ -34,13 +34,7 @@ impl Later {
     pub fn write(self) -> Rope {
         let mut written = Rope::new();
         (self.write)(&mut ReplyWriter::holding(&mut written, self.version));
-        if !written.is_flat() {
-            return written;
-        }
-        // In one piece, which is handed on without another copy.
-        let mut reply = Rope::new();
-        reply.push(written.into_bytes());
-        reply
+        written.into_held()
     }
 }
 

@@ -4,12 +4,8 @@
 //! Not here: how a list is kept (`store::list`).
 //! Next: `position` searches, `transfer` takes items from one list to another, or from one of several.
 
-use korum_protocol::limits::BULK_BYTES_MAX;
-use korum_protocol::resp::ReplyWriter;
-
 use super::args::{integer, is, wrong_number};
-use super::string::REPLY_TOO_LARGE;
-use super::{Call, SYNTAX_ERROR, Stop, reply_item};
+use super::{Call, SYNTAX_ERROR, Stop, reply_item, reply_items};
 use crate::store::keyspace::Place;
 use crate::store::{Change, Classes, Item, Kind, List, ListChange, ListRef};
 
@@ -45,7 +41,8 @@ impl End {
         }
     }
 
-    fn push(self, item: &[u8]) -> Change<'_> {
+    fn push<'i>(self, item: impl Into<Item<'i>>) -> Change<'i> {
+        let item = item.into();
         Change::List(match self {
             Self::Front => ListChange::PushFront { item },
             Self::Back => ListChange::PushBack { item },
@@ -179,24 +176,6 @@ fn take_out(call: &mut Call<'_>, place: Place<'_>, end: End, count: usize) -> Re
     Ok(())
 }
 
-/// An array of the first `count` items.
-fn reply_items<'l>(
-    reply: &mut ReplyWriter<'_>,
-    count: usize,
-    items: impl Iterator<Item = Item<'l>>,
-) -> Result<(), Stop> {
-    let start = reply.mark();
-    reply.array(count);
-    for item in items.take(count) {
-        if reply.written_since(start) > BULK_BYTES_MAX {
-            reply.take_back(start);
-            return Err(REPLY_TOO_LARGE.into());
-        }
-        reply_item(reply, item);
-    }
-    Ok(())
-}
-
 /// `LLEN key`
 pub fn llen(call: &mut Call<'_>) {
     call.answer(|call| {
@@ -258,7 +237,7 @@ pub fn lset(call: &mut Call<'_>) {
         let list = call.read_collection::<List>(place)?.ok_or("ERR no such key")?;
         let index = place_of(integer(index)?, list.len()).ok_or("ERR index out of range")?;
         if list.get(index) != Some(item) {
-            call.change(place, Change::List(ListChange::Set { index, item }));
+            call.change(place, Change::List(ListChange::Set { index, item: item.into() }));
         }
         call.notify(Classes::LIST, "lset", place);
         call.reply.ok();

@@ -8,7 +8,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
@@ -26,6 +25,7 @@ pub mod args;
 pub mod looks;
 pub mod names;
 mod later;
+mod lengthy;
 // About keys, under a partition's lock.
 pub mod bitmap;
 pub mod blocking;
@@ -80,6 +80,7 @@ pub(crate) mod testing;
 use later::Reading;
 
 pub use later::Later;
+pub use lengthy::Prospect;
 pub use looks::Looks;
 pub use names::Names;
 
@@ -315,19 +316,13 @@ impl Edit<'_, '_> {
     }
 
     fn change(&mut self, change: Change<'_>) {
-        self.change_held(change, change.long_item().map(|item| self.source.keep(item)));
-    }
-
-    /// The same, where its [`Change::long_item`] is `held` already.
-    fn change_held(&mut self, change: Change<'_>, held: Option<Bytes>) {
         if std::mem::take(&mut self.is_new) {
             self.effects.notices.add(Classes::NEW, "new", self.place.key);
         }
-        self.open.change(&change, held.as_ref());
-        match held {
-            Some(item) => self.effects.change_held(self.place, change, item),
-            None => self.effects.change(self.place, change),
-        }
+        change.held(self.source, |change| {
+            self.open.change(&change);
+            self.effects.change(self.place, change);
+        });
     }
 }
 
@@ -355,6 +350,34 @@ fn reply_item<'i>(reply: &mut ReplyWriter<'_>, item: impl Into<Option<Item<'i>>>
         Some(Item::Held(bytes)) => reply.bulk_held(bytes),
         None => reply.null(),
     }
+}
+
+/// Writes a head, and behind it a part for each item; nothing, if that would be longer than a reply may be.
+fn reply_bounded<T>(
+    reply: &mut ReplyWriter<'_>,
+    head: impl FnOnce(&mut ReplyWriter<'_>),
+    items: impl Iterator<Item = T>,
+    part: impl Fn(&mut ReplyWriter<'_>, T),
+) -> Result<(), Stop> {
+    let start = reply.mark();
+    head(reply);
+    for item in items {
+        if reply.written_since(start) > BULK_BYTES_MAX {
+            reply.take_back(start);
+            return Err(string::REPLY_TOO_LARGE.into());
+        }
+        part(reply, item);
+    }
+    Ok(())
+}
+
+/// The same, for an array of the first `count` items.
+fn reply_items<'i>(
+    reply: &mut ReplyWriter<'_>,
+    count: usize,
+    items: impl Iterator<Item = impl Into<Option<Item<'i>>>>,
+) -> Result<(), Stop> {
+    reply_bounded(reply, |reply| reply.array(count), items.take(count), |reply, item| reply_item(reply, item))
 }
 
 /// Writes a string as a bulk string.

@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::args::{NOT_AN_INTEGER, is};
 use super::string::REPLY_TOO_LARGE;
-use super::{Call, SYNTAX_ERROR, Stop};
+use super::{Call, SYNTAX_ERROR, Stop, reply_bounded};
 use crate::env::random::Random;
 use crate::store::{Collection, integer};
 
@@ -99,15 +99,11 @@ impl Sample {
             return Err(REPLY_TOO_LARGE.into());
         }
         collection.answer(self.size(len), move |found, reply| {
-            let start = reply.mark();
-            open(self.size(len), reply);
-            let Some(found) = found else { return };
-            for index in self.indexes(len, &mut random) {
-                if reply.written_since(start) > BULK_BYTES_MAX {
-                    reply.take_back(start);
-                    return reply.error(REPLY_TOO_LARGE);
-                }
-                item(found, index, reply);
+            let Some(found) = found else { return open(0, reply) };
+            let (head, indexes) =
+                (|reply: &mut ReplyWriter<'_>| open(self.size(len), reply), self.indexes(len, &mut random));
+            if let Err(text) = reply_bounded(reply, head, indexes, |reply, index| item(found, index, reply)) {
+                reply.error(&text);
             }
         });
         Ok(())

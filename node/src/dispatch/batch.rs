@@ -26,6 +26,7 @@ use super::means::Means;
 use super::parts::{Combine, CommandReply, Counted, Failure, Into, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::route::{NOT_SERVED, Port, Route, route};
+use super::turn::Wanted;
 use super::{execute, notable, split};
 use crate::admin::stats::Counter;
 use crate::command::{Call, Later, Looks, Names, key};
@@ -63,7 +64,11 @@ pub struct Batch {
     pub(super) effects: Effects,
     /// Answers that are still to be written, each for a task.
     pub(super) later: Vec<(usize, Later)>,
-    /// Commands with such answers that are not counted yet, and how long writing them took.
+    /// The first command that stands in line.
+    pub(super) wanted: Option<Wanted>,
+    /// The command that is run next is lengthy, and has a thread for itself.
+    pub(super) is_lengthy: bool,
+    /// Commands that were put off and are not counted yet, and how long they took.
     pub(super) late: Vec<(usize, Duration)>,
     /// Commands that ran in rows (`short`): their replies are where they belong, and no errors.
     pub(super) short: usize,
@@ -108,6 +113,8 @@ impl Batch {
             },
             effects: Effects::default(),
             later: Vec::new(),
+            wanted: None,
+            is_lengthy: false,
             late: Vec::new(),
             short: 0,
             until_sampled,
@@ -130,6 +137,7 @@ impl Batch {
         self.commands.clear();
         self.tasks.clear();
         self.later.clear();
+        self.wanted = None;
         self.late.clear();
         self.operations.clear();
         self.published.clear();
@@ -437,13 +445,19 @@ impl Batch {
         };
     }
 
-    /// Are there replies that are still to be written?
+    /// Will another thread run the last command, or write its reply? It is counted and measured then.
     #[must_use]
-    pub fn writes_later(&self) -> bool {
-        !self.later.is_empty()
+    pub fn is_put_off(&self) -> bool {
+        !self.later.is_empty() || self.wanted.is_some_and(|wanted| wanted.lengthy.is_some())
     }
 
-    /// The requests whose replies were written later, and how long that took.
+    /// It takes no more commands: they would overtake the last one, or be held up by it.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        !self.later.is_empty() || self.wants_turn()
+    }
+
+    /// The requests that were put off, and how long they took.
     pub fn written_late(&self) -> impl Iterator<Item = (Range<usize>, Duration)> {
         self.late.iter().map(|(command, took)| (self.commands[*command].request.clone(), *took))
     }

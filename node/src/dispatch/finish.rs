@@ -3,7 +3,7 @@
 //! For: sending tasks to where they run, waiting once for acknowledgements and forwarded replies,
 //! and running again what could not run yet, until nothing is open or the deadline has passed.
 //! Not here: execution (`batch`), other nodes (`remote`), acknowledgements and leases (`settle`), reads that are
-//! run once more (`repeat`).
+//! run once more (`repeat`), lengthy commands (`turn`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,6 +78,11 @@ impl Batch {
             if !self.has_pending() {
                 break;
             }
+            if self.wants_turn() {
+                self.take_turn(node, input).await;
+                deadline = deadline.max(node.clock().now() + patience);
+                continue;
+            }
             if has_progressed {
                 // Who hands back what comes behind slow reads works on them, one after the other.
                 deadline = deadline.max(node.clock().now() + patience);
@@ -141,14 +146,19 @@ impl Batch {
         }
     }
 
-    /// Runs pending tasks that this node may run by now, in order.
-    fn run_pending(&mut self, node: &Node, input: &[u8]) {
+    /// To be called before tasks are run after a pause.
+    pub(super) fn begin_again(&mut self, node: &Node) {
         self.blocked.clear();
         self.look_at_clock(node, node.clock().now());
         if self.run.is_some() && self.run != self.executed_by {
             // What an earlier run of this node has executed, the lease of this one does not vouch for.
             self.fail_operations();
         }
+    }
+
+    /// Runs pending tasks that this node may run by now, in order.
+    pub(super) fn run_pending(&mut self, node: &Node, input: &[u8]) {
+        self.begin_again(node);
         let mut parser = RequestParser::new(RequestLimits::unlimited());
         let view = node.view();
         for at in 0..self.tasks.len() {
@@ -160,7 +170,7 @@ impl Batch {
             let caller = self.commands[command].caller;
             let primary = view.row(partition).primary;
             match primary {
-                Some(primary) if primary != node.id() && caller.port == Port::Client => continue,
+                Some(primary) if primary != node.id() && caller.port != Port::Cluster => continue,
                 Some(_) => {}
                 None => {
                     self.fail_task(at, Failure::Down);

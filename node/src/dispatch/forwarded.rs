@@ -10,7 +10,7 @@ use korum_protocol::resp::Args;
 
 use super::batch::Batch;
 use super::caller::Caller;
-use super::parts::Into;
+use super::parts::{Into, TaskRequest};
 use crate::admin::load::Load;
 use crate::admin::{metrics, notable};
 use crate::command::korum;
@@ -53,8 +53,10 @@ impl Batch {
         }
         if let Some(id) = internal_partition(view, spec, args) {
             let Some(id) = id else { return self.reply(caller.version).error("ERR no such partition") };
-            if !self.execute(node, id, spec, args, caller, Into::Out) {
-                self.hand_back();
+            match self.execute(node, id, spec, args, caller, Into::Out) {
+                true => {}
+                false if self.wants_turn() => self.postpone(spec, id, TaskRequest::Whole, false),
+                false => self.hand_back(),
             }
         } else if spec.flags.contains(Flags::PUBSUB) {
             self.run_told(node, view, spec, args, caller);

@@ -16,8 +16,9 @@ use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
 use super::route::Port;
+use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
-use crate::command::Names;
+use crate::command::{Names, Prospect};
 use crate::node::Node;
 use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
@@ -74,7 +75,12 @@ impl Batch {
             // What it runs is asked, command by command.
             Room::None(_) => self.means.is_full = true,
         }
-        let mut guard = node.store().lock(id);
+        let store = node.store();
+        let guard = if self.is_lengthy { Some(store.lock(id)) } else { store.lock_unless_occupied(id) };
+        let Some(mut guard) = guard else {
+            self.stand_in_line(Wanted { partition: id, lengthy: None });
+            return false;
+        };
         let partition = &mut *guard;
         let admitted = match &mut partition.role {
             Role::Primary(primary) if primary.admits(true) == Admission::Ready => Some((primary, false)),
@@ -94,12 +100,18 @@ impl Batch {
             self.block(id);
             return false;
         };
+        let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
+        let names = Names::of(&keyspace.databases, caller);
+        if (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() && !self.is_lengthy {
+            self.stand_in_line(Wanted { partition: id, lengthy: Some(command) });
+            return false;
+        }
         let parking = self.parking.take();
         if park::was_served(parking.as_ref(), primary, &partition.keyspace) {
             self.parked = Some(Outcome::ServedBefore);
             return true;
         }
-        self.effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
+        self.effects.begin(is_followed, node.clients.tracker.is_wanted());
         self.effects.set_read_only(is_read_only);
         self.means.looks.prepare(spec, caller.marks_access);
         let out = match into {
@@ -108,7 +120,6 @@ impl Batch {
         };
         let start = out.mark();
         let reply = ReplyWriter::holding(out, caller.version);
-        let names = Names::of(&partition.keyspace.databases, caller);
         let mut call =
             self.means.call(node, *args, &names, &mut partition.keyspace, &mut self.effects, reply);
         execute::run_on(spec.id, &mut call, &mut partition.history);
@@ -190,7 +201,10 @@ impl Batch {
         // A forwarded write would be sent again for each attempt, and seldom come at the right moment.
         let needs_credit = caller.port != Port::Forwarded && !self.is_overdue;
         let has_room = |link: &Link| !link.is_full(Lane::Large) && (!needs_credit || link.ask_for_credit());
-        node.store().lock(id).as_primary_mut().is_none_or(|primary| !primary.hold_up_unless(has_room))
+        // Who finds the partition occupied is asked again in its turn.
+        let mut held = node.store().lock_unless_occupied(id);
+        let primary = held.as_mut().and_then(|held| held.as_primary_mut());
+        primary.is_none_or(|primary| !primary.hold_up_unless(has_room))
     }
 
     /// Whether there is room for what the command writes, which may be as much as it was given.
@@ -203,6 +217,12 @@ impl Batch {
         }
         let here = node.room(args.bytes());
         if here == Room::Enough { node.room_on_copies(id, args.bytes()) } else { here }
+    }
+
+    #[cold]
+    fn stand_in_line(&mut self, wanted: Wanted) {
+        self.block(wanted.partition);
+        self.wanted.get_or_insert(wanted);
     }
 
     fn block(&mut self, id: PartitionId) {

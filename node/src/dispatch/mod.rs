@@ -5,7 +5,7 @@
 //!    What is `plain` needs no closer look in most states of a connection.
 //! 3. `route`: where do its keys live?
 //! 4. `batch`: run it here at once (`local`), or leave a task; `split` takes multi-key commands apart.
-//! 5. `finish`: wait once, for acknowledgements (`settle`) and for other nodes (`remote`).
+//! 5. `finish`: wait once, for acknowledgements (`settle`) and for other nodes (`remote`); what is lengthy has its `turn`.
 //! 6. `assemble`: the replies, in request order; `count`: what was run, for the statistics.
 //!
 //! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`,
@@ -44,6 +44,7 @@ pub mod scripts;
 pub mod functions;
 pub mod settings;
 mod finish;
+mod turn;
 mod remote;
 mod settle;
 mod repeat;

@@ -103,7 +103,7 @@ impl Batch {
     }
 
     /// Appends a task's request; long strings that may be lent are not copied.
-    fn encode_task(&self, at: usize, input: &[u8], out: &mut Rope) {
+    pub(super) fn encode_task(&self, at: usize, input: &[u8], out: &mut Rope) {
         let task = &self.tasks[at];
         match &task.request {
             TaskRequest::Whole => {

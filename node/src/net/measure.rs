@@ -50,7 +50,7 @@ impl Measure {
     }
 }
 
-/// Notes the commands of a batch whose answers were written later, if that took long. `ran`: told of each.
+/// Notes the commands of a batch that were put off, if that took long. `ran`: told of each.
 pub fn note_late(
     node: &Node,
     batch: &Batch,

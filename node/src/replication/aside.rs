@@ -11,8 +11,9 @@ use tokio::sync::mpsc;
 
 use crate::executor::Executor;
 
-/// Bytes of frames that are here and not applied, at which the connection is read no further: several large values of
-/// clients, and far more than the rebalancer sends before it is answered. The last frame may go beyond.
+/// Bytes of frames that wait behind the one at hand, at which the connection is read no further: several large values of
+/// clients, and far more than the rebalancer sends before it is answered. The last frame may go beyond. The one at hand
+/// does not count: a whole collection takes long, and the small lane would wait for it with the next write to its partition.
 const BYTES_MAX: usize = 8 << 20;
 /// The same, frames: all chunks that can be under way to a node, however short they are.
 const FRAMES_MAX: usize = 4096;
@@ -54,7 +55,8 @@ impl<T: Send + 'static> Aside<T> {
 
     /// An outcome has to be waited for before the next frame.
     pub fn is_full(&self) -> bool {
-        self.bytes >= BYTES_MAX || self.under_way.len() >= FRAMES_MAX
+        let at_hand = self.under_way.front().unwrap_or(&0);
+        self.bytes - at_hand >= BYTES_MAX || self.under_way.len() >= FRAMES_MAX
     }
 
     /// Takes a frame, if it is not full.
@@ -126,9 +128,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_fill_it_and_short_frames_hardly() {
+    async fn bytes_that_wait_fill_it_and_short_frames_hardly() {
         let executor = Executor::start(1).unwrap();
         let (mut aside, _) = keeping(&executor);
+        aside.take(vec![0; BYTES_MAX].into());
         for _ in 0..1000 {
             aside.take(Bytes::from_static(b"short"));
         }

@@ -11,7 +11,7 @@ use super::effect::{Effect, EffectError};
 use super::history::History;
 use super::message::{AHEAD_MAX, Body, Compared, Message, Standing};
 use crate::env::mistake::{Mistake, makes};
-use crate::store::{Garbage, HashPosition, HashRange, Partition, Role, Source, StringRef, ValueRef};
+use crate::store::{Garbage, HashPosition, HashRange, Item, Partition, Role, Source, StringRef, ValueRef};
 
 /// Why a message was not applied. The link is given up: what it acknowledged would no longer mean
 /// that it was applied.
@@ -154,7 +154,7 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Vec<&'a [u8]> {
             {
                 strings.push(string);
             }
-            Effect::Change { change, .. } => strings.extend(change.long_item()),
+            Effect::Change { change, .. } => strings.extend(change.long_item().map(Item::bytes)),
             _ => {}
         }
     }

@@ -52,10 +52,7 @@ impl Keyspace {
                 }
             }
             Effect::Change { change, .. } => {
-                let held = change.long_item().map(|item| source.keep(item));
-                self.open_collection(place, change.kind(), garbage, |open| {
-                    open.change(&change, held.as_ref())
-                });
+                change.held(source, |change| self.change_collection(place, &change, garbage));
             }
             Effect::Delete { .. } | Effect::Clear | Effect::ClearRoom { .. } | Effect::ClearPart { .. } => {
                 self.remove(place, garbage);

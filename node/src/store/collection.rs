@@ -4,8 +4,6 @@
 //! Not here: each of them (`hash` and its neighbours), the bytes of effects (`replication::effect`).
 //! Next: a new kind is a variant of [`Kind`], [`Change`], `Value` and `ValueRef`; the compiler asks for the rest.
 
-use bytes::Bytes;
-
 use super::garbage::Garbage;
 use super::hash::{Hash, HashChange};
 use super::item::Item;
@@ -14,6 +12,7 @@ use super::list::{List, ListChange};
 use super::parts::{self, Leaving};
 use super::set::{Set, SetChange};
 use super::sorted_set::{SortedSet, SortedSetChange};
+use super::source::Source;
 use super::value::{Value, ValueRef};
 use super::xstream::StreamChange;
 
@@ -125,27 +124,39 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The item that it brings, if that is long.
+    /// The item that it brings to a hash or a list, if that is long.
     #[must_use]
-    pub fn long_item(&self) -> Option<&'a [u8]> {
-        match *self {
+    pub fn long_item(mut self) -> Option<Item<'a>> {
+        self.item_mut().copied().filter(|item| item.is_long())
+    }
+
+    /// Lets `work` have it with its long item held: as a part of `source`, if it is not held yet.
+    #[inline]
+    pub fn held<R>(self, source: &Source, work: impl FnOnce(Change<'_>) -> R) -> R {
+        let Some(Item::Plain(long)) = self.long_item() else { return work(self) };
+        let (kept, mut change): (_, Change<'_>) = (source.keep(long), self);
+        change.item_mut().into_iter().for_each(|item| *item = Item::Held(&kept));
+        work(change)
+    }
+
+    fn item_mut(&mut self) -> Option<&mut Item<'a>> {
+        match self {
             Self::Hash(HashChange::Set { value: item, .. })
             | Self::List(
                 ListChange::PushFront { item }
                 | ListChange::PushBack { item }
                 | ListChange::Set { item, .. }
                 | ListChange::Insert { item, .. },
-            ) => Item::Plain(item).is_long().then_some(item),
+            ) => Some(item),
             _ => None,
         }
     }
 
-    /// Changes `value`. A value of another kind stays. `held`: its [`Self::long_item`], which is not copied then.
-    pub(super) fn apply(&self, value: &mut Value, held: Option<&Bytes>) {
-        debug_assert!(held.is_none_or(|held| self.long_item().is_some_and(|item| item.len() == held.len())));
+    /// Changes `value`. A value of another kind stays.
+    pub(super) fn apply(&self, value: &mut Value) {
         match (self, value) {
-            (Self::Hash(change), Value::Hash(hash)) => hash.apply_held(change, held),
-            (Self::List(change), Value::List(list)) => list.apply_held(change, held),
+            (Self::Hash(change), Value::Hash(hash)) => hash.apply(change),
+            (Self::List(change), Value::List(list)) => list.apply(change),
             (Self::Stream(change), Value::Stream(stream)) => stream.apply(change),
             (Self::Set(change), Value::Set(set)) => set.apply(change),
             (Self::SortedSet(change), Value::SortedSet(set)) => set.apply(change),
@@ -185,10 +196,10 @@ impl Open<'_> {
         C::of(self.value.as_ref())
     }
 
-    /// Changes it. `held`: the [`Change::long_item`], which is not copied then.
-    pub fn change(&mut self, change: &Change<'_>, held: Option<&Bytes>) {
+    /// Changes it.
+    pub fn change(&mut self, change: &Change<'_>) {
         parts::follow(self.leaving, self.key, self.value.as_ref(), change);
-        change.apply(self.value, held);
+        change.apply(self.value);
         self.is_changed = true;
     }
 }
@@ -226,7 +237,7 @@ impl Keyspace {
 
     /// Changes the collection of a key; see [`Self::open_collection`].
     pub fn change_collection(&mut self, place: Place<'_>, change: &Change<'_>, garbage: &mut Garbage) {
-        self.open_collection(place, change.kind(), garbage, |open| open.change(change, None));
+        self.open_collection(place, change.kind(), garbage, |open| open.change(change));
     }
 }
 

@@ -28,7 +28,7 @@ impl Edit {
                 0 => HashChange::Delete { field: item },
                 1 => HashChange::Deadline { field: item, deadline_ms: Some(u64::MAX / 2 + self.number) },
                 2 => HashChange::Deadline { field: item, deadline_ms: None },
-                _ => HashChange::Set { field: item, value: &value },
+                _ => HashChange::Set { field: item, value: (&value).into() },
             })),
             Kind::Set => see(&Change::Set(match self.what % 3 {
                 0 => SetChange::Remove { member: item },
@@ -44,12 +44,12 @@ impl Edit {
             Kind::List => see(&Change::List(match self.what % 12 {
                 0 => ListChange::PopFront { count: 1 + index % 3 },
                 1 => ListChange::PopBack { count: 1 + index % 3 },
-                2 => ListChange::Set { index, item },
-                3 => ListChange::Insert { index, item },
+                2 => ListChange::Set { index, item: item.into() },
+                3 => ListChange::Insert { index, item: item.into() },
                 4 => ListChange::RemoveEqual { item, limit: 1 + index % 2, from_back: false },
                 5 => ListChange::RemoveEqual { item, limit: 1 + index % 2, from_back: true },
-                6..9 => ListChange::PushFront { item },
-                _ => ListChange::PushBack { item },
+                6..9 => ListChange::PushFront { item: item.into() },
+                _ => ListChange::PushBack { item: item.into() },
             })),
             Kind::Stream => self.with_stream(see),
         }

@@ -7,8 +7,6 @@
 //! It follows from the changes alone, so it is the same on all copies, and a walk from the end (`scan`) goes on at
 //! another copy without missing a field.
 
-use bytes::Bytes;
-
 use super::collection::{Collection, Scan};
 use super::gather::{Mover, Pieces};
 use super::item::Item;
@@ -83,7 +81,7 @@ pub enum HashChange<'a> {
         /// The field.
         field: &'a [u8],
         /// Its value.
-        value: &'a [u8],
+        value: Item<'a>,
     },
     /// The field is gone.
     Delete {
@@ -386,15 +384,10 @@ impl Hash {
 
     /// Does what a primary did.
     pub fn apply(&mut self, change: &HashChange<'_>) {
-        self.apply_held(change, None);
-    }
-
-    /// The same, where its value is `held`.
-    pub(super) fn apply_held(&mut self, change: &HashChange<'_>, held: Option<&Bytes>) {
         match *change {
             HashChange::Set { field, value } => {
                 self.set_deadline(field, None);
-                self.set(field, Item::new(value, held));
+                self.set(field, value);
             }
             HashChange::Delete { field } => {
                 self.set_deadline(field, None);

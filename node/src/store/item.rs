@@ -3,13 +3,14 @@
 //! For: answering with a long one, and handing it to copies, without copying it under a partition's lock.
 //! Not here: where it is kept (`blocks`, `hash::field`), where it comes from (`source`).
 
+use std::fmt;
 use std::ops::Deref;
 
 use bytes::Bytes;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
-/// A string in a collection, borrowed.
-#[derive(Clone, Copy, Debug)]
+/// A string in a collection, borrowed. Two are equal if their bytes are.
+#[derive(Clone, Copy)]
 pub enum Item<'a> {
     /// It stands among others.
     Plain(&'a [u8]),
@@ -47,6 +48,26 @@ impl<'a> Item<'a> {
     #[must_use]
     pub fn is_long(self) -> bool {
         self.len() >= HELD_BYTES_MIN
+    }
+}
+
+impl<'a, T: AsRef<[u8]> + ?Sized> From<&'a T> for Item<'a> {
+    fn from(bytes: &'a T) -> Self {
+        Self::Plain(bytes.as_ref())
+    }
+}
+
+impl PartialEq for Item<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes() == other.bytes()
+    }
+}
+
+impl Eq for Item<'_> {}
+
+impl fmt::Debug for Item<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.bytes().fmt(formatter)
     }
 }
 

@@ -3,8 +3,6 @@
 //! For: the data of `LPUSH` and kin; short ones in one packed block, longer ones in a row of blocks.
 //! Not here: what a command means (`command::list`), bytes between nodes (`replication::effect`).
 
-use bytes::Bytes;
-
 use super::block::BlockRef;
 use super::blocks::{BLOCK_BYTES, Blocks};
 use super::collection::Collection;
@@ -33,12 +31,12 @@ pub enum ListChange<'a> {
     /// An item comes before all others.
     PushFront {
         /// The item.
-        item: &'a [u8],
+        item: Item<'a>,
     },
     /// An item comes behind all others.
     PushBack {
         /// The item.
-        item: &'a [u8],
+        item: Item<'a>,
     },
     /// The first items are gone.
     PopFront {
@@ -55,14 +53,14 @@ pub enum ListChange<'a> {
         /// The place.
         index: usize,
         /// The item.
-        item: &'a [u8],
+        item: Item<'a>,
     },
     /// An item comes before the one in this place.
     Insert {
         /// The place.
         index: usize,
         /// The item.
-        item: &'a [u8],
+        item: Item<'a>,
     },
     /// Items that are equal to this one are gone.
     RemoveEqual {
@@ -217,16 +215,11 @@ impl Collection for List {
 impl List {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &ListChange<'_>) {
-        self.apply_held(change, None);
-    }
-
-    /// The same, where the item that comes is `held`.
-    pub(super) fn apply_held(&mut self, change: &ListChange<'_>, held: Option<&Bytes>) {
         match *change {
-            ListChange::PushFront { item } => self.insert(0, Item::new(item, held)),
-            ListChange::PushBack { item } => self.insert(usize::MAX, Item::new(item, held)),
-            ListChange::Insert { index, item } => self.insert(index, Item::new(item, held)),
-            ListChange::Set { index, item } => self.replace(index, Item::new(item, held)),
+            ListChange::PushFront { item } => self.insert(0, item),
+            ListChange::PushBack { item } => self.insert(usize::MAX, item),
+            ListChange::Insert { index, item } => self.insert(index, item),
+            ListChange::Set { index, item } => self.replace(index, item),
             ListChange::PopFront { count } => match &mut self.0 {
                 Form::Packed(packed) => packed.remove(0, count),
                 Form::Blocks(blocks) => blocks.pop_front(count),

@@ -1,12 +1,12 @@
 //! All partitions of a node, a lock each.
 //!
 //! For: the one place that takes partition locks. Nobody who holds one waits for another, and none is held across an
-//! await.
+//! await. Who will hold one for long occupies the partition first, so that workers wait in a line instead of at the lock.
 
 use std::mem::offset_of;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 
 use korum_protocol::map::PartitionId;
 
@@ -28,6 +28,8 @@ pub struct Store {
     partitions: Box<[Locked]>,
     /// Which of them this node serves, a bit each: it says where to look, and fits into a few lines of a cache.
     served: Box<[AtomicU64]>,
+    /// Who occupies each, and who waits for that; made when it is needed.
+    lines: Box<[OnceLock<Box<tokio::sync::Mutex<()>>>]>,
     seed: u64,
     /// Memory of all entries and backlogs, bytes.
     counted_bytes: AtomicUsize,
@@ -98,6 +100,7 @@ impl Store {
         Self {
             partitions: (0..count).map(partition).collect(),
             served: (0..count.div_ceil(u64::BITS)).map(|_| AtomicU64::new(0)).collect(),
+            lines: (0..count).map(|_| OnceLock::new()).collect(),
             seed,
             counted_bytes: AtomicUsize::new(0),
         }
@@ -170,6 +173,19 @@ impl Store {
             Err(TryLockError::Poisoned(partition)) => Some(self.held(partition.into_inner())),
             Err(TryLockError::WouldBlock) => None,
         }
+    }
+
+    /// As [`Self::lock`], unless who has the lock may have it for long.
+    #[inline]
+    pub fn lock_unless_occupied(&self, id: PartitionId) -> Option<Held<'_>> {
+        let is_occupied = || self.lines[usize::from(id)].get().is_some_and(|line| line.try_lock().is_err());
+        self.try_lock(id).or_else(|| (!is_occupied()).then(|| self.lock(id)))
+    }
+
+    /// Waits until all who came before have had their turn at a partition; it is occupied until the result is dropped.
+    /// Others still get its lock whenever that is free. Safe to cancel.
+    pub async fn occupy(&self, id: PartitionId) -> tokio::sync::MutexGuard<'_, ()> {
+        self.lines[usize::from(id)].get_or_init(Box::default).lock().await
     }
 
     /// Asks for what commands read of a partition, and for what they change of it if that `is_written`.
@@ -253,6 +269,15 @@ mod tests {
         let held = store.lock(0);
         assert_eq!((&raw const held.keyspace).addr() - store.partitions.as_ptr().addr(), KEYSPACE_AT);
         assert_eq!(KEYSPACE_AT % near::LINE_BYTES + offset_of!(Keyspace, table.depth), near::LINE_BYTES);
+    }
+
+    #[tokio::test]
+    async fn nobody_waits_at_the_lock_of_an_occupied_partition() {
+        let store = Store::new(2, 7, 0);
+        let _turn = store.occupy(0).await;
+        let held = store.lock_unless_occupied(0).expect("the lock is free");
+        assert!(store.lock_unless_occupied(0).is_none() && store.lock_unless_occupied(1).is_some());
+        drop(held);
     }
 
     #[test]

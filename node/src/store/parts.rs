@@ -172,7 +172,7 @@ impl Keyspace {
             match effect {
                 Effect::Collection { state, .. } if state.append_to(&mut arriving.value) => {}
                 // What is empty now may get more.
-                Effect::Change { change, .. } => change.apply(&mut arriving.value, None),
+                Effect::Change { change, .. } => change.apply(&mut arriving.value),
                 _ => return Err(EffectError::NotOfChunk),
             }
         }
@@ -275,7 +275,7 @@ impl Leaving {
             && let Some((field, value, deadline_ms)) =
                 self.moves(hash.total(), sent).and_then(|last| hash.whole(last))
         {
-            self.note(Change::Hash(HashChange::Set { field, value }));
+            self.note(Change::Hash(HashChange::Set { field, value: value.into() }));
             if deadline_ms.is_some() {
                 self.note(Change::Hash(HashChange::Deadline { field, deadline_ms }));
             }

@@ -163,11 +163,12 @@ impl WideValues {
             if let Room::Held(wide) = room {
                 let value = wide.value_mut();
                 while cursor.piece < value.pieces() {
+                    value.gather(cursor.piece, mover);
+                    cursor.piece += 1;
+                    // Never at the start, where the segment's own allocations would be counted again.
                     if mover.is_tired() {
                         return false;
                     }
-                    value.gather(cursor.piece, mover);
-                    cursor.piece += 1;
                 }
                 if let Wide::Far(far) = wide {
                     mover.boxed(far);

@@ -1,8 +1,10 @@
 """Who waits while one client does something big? A GET of another client, asked again and again beside it.
 
 Both servers have one thread that serves. What is told is the median, over the rounds, of the longest wait.
+With `--nodes 3` Korum keeps two copies, and the other client asks for keys of all nodes; theirs stays one server.
 """
 
+import itertools
 import multiprocessing
 import time
 
@@ -12,16 +14,19 @@ from resp import Connection
 
 VALUE = b"v" * (64 << 20)
 AT_ONCE = 1000
+SMALL_KEYS = 16  # that the other client asks for, in turn
 
 
 def add_arguments(parser):
     parser.add_argument("--count", type=int, default=1_000_000, help="keys, and items of a collection")
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--nodes", type=int, default=1, help="of Korum")
+    parser.add_argument("--alone", action="store_true", help="without the other server")
 
 
 def run(bench, options):
-    report = Report(options.json, bench.versions("theirs"))
-    servers = [bench.redis(), bench.korum(threads=1)]
+    report = Report(options.json, bench.versions() if options.alone else bench.versions("theirs"))
+    servers = [*([] if options.alone else [bench.redis()]), bench.korum(options.nodes, threads=1, replication=2)]
     waits = {}
     for _ in range(options.rounds):
         for server in servers:
@@ -48,12 +53,20 @@ def steps(client, count):
     yield "HGET of it", lambda: client.call("HGET", "big", "field")
     yield "RPUSH of such a value", lambda: client.call("RPUSH", "list", VALUE, "last")
     yield "LPOP of it", lambda: client.call("LPOP", "list")
+    yield "SADD of such a value", lambda: client.call("SADD", "set", VALUE)
+    yield "SPOP of it", lambda: client.call("SPOP", "set")
+    yield "XADD of such a value", lambda: client.call("XADD", "stream", "*", "field", VALUE)
+    yield "XRANGE of it", lambda: client.call("XRANGE", "stream", "-", "+")
     yield "HSET, 1000 fields at a time", lambda: fill("HSET", "hash", lambda number: (f"field:{number}", number))
     yield "HGETALL of them", lambda: client.call("HGETALL", "hash")
     yield "HSCAN of them in one step", lambda: client.call("HSCAN", "hash", 0, "COUNT", count)
-    yield "DEL of them", lambda: client.call("DEL", "hash")
+    yield "COPY of them", lambda: client.call("COPY", "hash", "{hash}copy")
+    yield "RENAME of them", lambda: client.call("RENAME", "hash", "{hash}renamed")
+    yield "DEL of both", lambda: client.call("DEL", "{hash}copy", "{hash}renamed")
     yield "ZADD, 1000 members at a time", lambda: fill("ZADD", "sorted", lambda number: (number * 7919 % count, f"member:{number}"))
     yield "ZRANGE of them", lambda: client.call("ZRANGE", "sorted", 0, -1)
+    yield "ZUNIONSTORE of them", lambda: client.call("ZUNIONSTORE", "{sorted}all", 1, "sorted")
+    yield "ZREMRANGEBYRANK of half", lambda: client.call("ZREMRANGEBYRANK", "sorted", 0, count // 2)
     yield "MGET of 10,000 keys", lambda: client.call("MGET", *(f"key:{number}" for number in range(10_000)))
     yield "KEYS *", lambda: client.call("KEYS", "*")
     yield "FLUSHALL", lambda: client.call("FLUSHALL")
@@ -78,9 +91,10 @@ def ask(port, pipe):
     with Connection(port, timeout=120.0) as client:
         client.call("GET", "small")
         pipe.send("ready")
+        numbers = itertools.cycle(range(SMALL_KEYS))
         while not pipe.poll():
             began = time.perf_counter()
-            client.call("GET", "small")
+            client.call("GET", f"small:{next(numbers)}")
             longest = max(longest, time.perf_counter() - began)
             time.sleep(0.0005)
     pipe.send(longest * 1000)

@@ -139,7 +139,7 @@ pub fn hsetex(call: &mut Call<'_>) {
         let (mut has_deadline, mut is_deleted) = (false, false);
         for (field, value) in pairs() {
             let old = deadline_of(call, place, field)?.flatten();
-            call.change(place, Change::Hash(HashChange::Set { field, value }));
+            call.change(place, Change::Hash(HashChange::Set { field, value: value.into() }));
             let wanted = if options.keeps_deadlines { old } else { options.deadline_ms };
             if wanted.is_some() {
                 match set_deadline(call, place, field, None, wanted) {

@@ -231,11 +231,11 @@ fn store(call: &mut Call<'_>, target: usize, options: &Options<'_>, found: &[Byt
     let mut list = List::default();
     for item in found {
         if options.get.is_empty() {
-            list.apply(&ListChange::PushBack { item });
+            list.apply(&ListChange::PushBack { item: item.into() });
         }
         for pattern in &options.get {
             let value = looked_up(call, pattern, item).unwrap_or_default();
-            list.apply(&ListChange::PushBack { item: &value });
+            list.apply(&ListChange::PushBack { item: (&value).into() });
         }
     }
     let (place, len) = (call.place(target), list.view().len());

@@ -22,7 +22,10 @@ pub fn linsert(call: &mut Call<'_>) {
         match found {
             None => call.reply.integer(-1),
             Some(index) => {
-                call.change(place, Change::List(ListChange::Insert { index: index + behind, item }));
+                call.change(
+                    place,
+                    Change::List(ListChange::Insert { index: index + behind, item: item.into() }),
+                );
                 call.notify(Classes::LIST, "linsert", place);
                 call.reply.integer(len as i64 + 1);
             }

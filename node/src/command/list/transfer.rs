@@ -3,7 +3,7 @@
 use super::{End, take_out};
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
-use crate::store::{Classes, Kind, List, ListRef};
+use crate::store::{Classes, Item, List, ListRef};
 
 /// `LMOVE source target LEFT|RIGHT LEFT|RIGHT`
 pub fn lmove(call: &mut Call<'_>) {
@@ -38,8 +38,7 @@ pub(super) fn move_one(call: &mut Call<'_>, from: End, to: End) -> Result<bool, 
     let stays = source.key == target.key && (from == to || target_len == 1);
     if !stays {
         // First the push: a list that goes round must not end on the way.
-        let push = to.push(&item);
-        call.edit(target, Kind::List, |list| list.change_held(push, push.long_item().map(|_| item.clone())));
+        call.change(target, to.push(Item::Held(&item)));
         call.change(source, from.pop(1));
     }
     call.notify(Classes::LIST, to.pushed(), target);

@@ -3,6 +3,9 @@
 use std::ops::Range;
 
 use super::Layout;
+use korum_protocol::command::CommandId;
+use korum_protocol::resp::Args;
+
 use super::bounds::{Bounds, By};
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
@@ -210,6 +213,16 @@ pub fn zremrangebyscore(call: &mut Call<'_>) {
 /// `ZREMRANGEBYLEX key min max`
 pub fn zremrangebylex(call: &mut Call<'_>) {
     remove_range(call, By::Name, "zremrangebylex");
+}
+
+/// How many members one of these three commands would remove from this set.
+pub(in crate::command) fn removed_by(id: CommandId, args: &Args<'_>, set: SortedSetRef<'_>) -> usize {
+    let by = match id {
+        CommandId::ZRemRangeByRank => By::Place,
+        CommandId::ZRemRangeByScore => By::Score,
+        _ => By::Name,
+    };
+    Bounds::parse(by, &args[2], &args[3]).map_or(0, |bounds| bounds.ranks(set, false).len())
 }
 
 fn remove_range(call: &mut Call<'_>, by: By, event: &'static str) {

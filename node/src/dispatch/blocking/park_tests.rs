@@ -15,7 +15,7 @@ fn noted(words: &[&[u8]], taken: &[u8], put: Option<&[u8]>) -> Option<HashPositi
     let item = &b"item"[..];
     effects.change(keyspace.place(taken), Change::List(ListChange::PopFront { count: 1 }));
     if let Some(put) = put {
-        effects.change(keyspace.place(put), Change::List(ListChange::PushBack { item }));
+        effects.change(keyspace.place(put), Change::List(ListChange::PushBack { item: item.into() }));
     }
     let (mut buffer, mut ranges) = (Vec::new(), Vec::new());
     for word in words {

@@ -104,7 +104,7 @@ impl Connection {
             && self.batch.len() < self.commands_max
             && self.batch.task_count() < BATCH_TASKS
             && self.batch.reply_bytes() < BATCH_REPLY_BYTES
-            && !self.batch.writes_later()
+            && !self.batch.is_closed()
         {
             let caller = self.session.caller(consistency);
             if is_plain && ahead.is_empty() && self.takes_short_rows() && self.batch.takes_short_rows(caller)
@@ -305,8 +305,7 @@ impl Connection {
             let mut asker = Asker { session: &mut self.session, client: &self.place.client };
             keyless::run(&mut self.batch, &self.node, view, spec, args, caller, &mut asker);
         }
-        if self.batch.writes_later() {
-            // It is counted and measured when its reply is written.
+        if self.batch.is_put_off() {
             return;
         }
         let client = &self.place.client;

@@ -77,10 +77,10 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
             let body = frame.body.clone();
             let patience = node.config().limits.patience(frame.body.len());
             let id = run_frame(&node, &mut batch, frame.body, peer.node).await?;
-            let late = if batch.writes_later() { body.slice(HEAD_BYTES..) } else { Bytes::new() };
+            let requests = if batch.is_closed() { body.slice(HEAD_BYTES..) } else { Bytes::new() };
             node.discard(Some(body).filter(|body| body.len() > PIECE_BYTES).into_iter().collect::<Garbage>());
             batch.count_looks(&node);
-            if !batch.writes_later() && batch.is_settled(&node, node.clock().now()) {
+            if !batch.is_closed() && batch.is_settled(&node, node.clock().now()) {
                 for body in encode_batch(id, &batch) {
                     replies.send(body).await.map_err(|error| error.to_string())?;
                 }
@@ -90,11 +90,14 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
             let permit = Arc::clone(&permits).acquire_owned().await.map_err(|error| error.to_string())?;
             let (node, replies) = (Arc::clone(&node), replies.clone());
             tokio::spawn(async move {
+                while batch.wants_turn() {
+                    batch.take_turn(&node, &requests).await;
+                }
                 let deadline = node.clock().now() + patience;
                 batch.settle_forwarded(&node, deadline).await;
                 let whose = || ("forwarded".to_owned(), String::new());
                 // The node that took the request in counts it.
-                note_late(&node, &batch, &late, whose, |_, _| {});
+                note_late(&node, &batch, &requests, whose, |_, _| {});
                 for body in encode_batch(id, &batch) {
                     // A receiver that is gone means that the connection is.
                     let _ = replies.send(body).await;
@@ -214,7 +217,7 @@ async fn run_frame(
                 }
                 let view = node.view_guard();
                 batch.open(range, caller);
-                hands_back |= batch.reply_bytes() >= REPLIES_BYTES_MAX || batch.writes_later();
+                hands_back |= batch.reply_bytes() >= REPLIES_BYTES_MAX || batch.is_closed();
                 if !hands_back {
                     let spec = resolve(&args);
                     let measure = match &spec {
@@ -222,7 +225,7 @@ async fn run_frame(
                         Err(_) => Measure::begin_any(node, false),
                     };
                     batch.run_forwarded(node, &view, &spec, &args, caller);
-                    if !batch.writes_later() {
+                    if !batch.is_put_off() {
                         let whose = || ("forwarded".to_owned(), String::new());
                         let _ = measure.end(node, &args, || spec.ok(), whose);
                     }
@@ -238,6 +241,8 @@ async fn run_frame(
     if body.is_empty() {
         return Err("a frame without requests".into());
     }
-    batch.set_source(Source::none());
+    if !batch.wants_turn() {
+        batch.set_source(Source::none());
+    }
     Ok(id)
 }

@@ -51,7 +51,7 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, put_item: impl FnOnce
         Change::Hash(HashChange::Set { field, value }) => {
             out.put_u8(HASH_SET);
             put_bytes(out, field);
-            put_item(out, value);
+            put_item(out, &value);
         }
         Change::Hash(HashChange::Delete { field }) => {
             out.put_u8(HASH_DELETE);
@@ -88,11 +88,11 @@ fn put_list(out: &mut BytesMut, change: &ListChange<'_>, put_item: impl FnOnce(&
     match *change {
         ListChange::PushFront { item } => {
             out.put_u8(LIST_PUSH_FRONT);
-            put_item(out, item);
+            put_item(out, &item);
         }
         ListChange::PushBack { item } => {
             out.put_u8(LIST_PUSH_BACK);
-            put_item(out, item);
+            put_item(out, &item);
         }
         ListChange::PopFront { count } => {
             out.put_u8(LIST_POP_FRONT);
@@ -105,12 +105,12 @@ fn put_list(out: &mut BytesMut, change: &ListChange<'_>, put_item: impl FnOnce(&
         ListChange::Set { index, item } => {
             out.put_u8(LIST_SET);
             put_varint(out, index as u64);
-            put_item(out, item);
+            put_item(out, &item);
         }
         ListChange::Insert { index, item } => {
             out.put_u8(LIST_INSERT);
             put_varint(out, index as u64);
-            put_item(out, item);
+            put_item(out, &item);
         }
         ListChange::RemoveEqual { item, limit, from_back } => {
             out.put_u8(if from_back { LIST_REMOVE_FROM_BACK } else { LIST_REMOVE_FROM_FRONT });
@@ -137,7 +137,7 @@ pub(super) fn take<'a>(input: &mut &'a [u8]) -> Result<Change<'a>, EffectError> 
 fn take_hash<'a>(what: u8, input: &mut &'a [u8]) -> Result<HashChange<'a>, EffectError> {
     let field = take_bytes(input)?;
     match what {
-        HASH_SET => Ok(HashChange::Set { field, value: take_bytes(input)? }),
+        HASH_SET => Ok(HashChange::Set { field, value: take_bytes(input)?.into() }),
         HASH_DELETE => Ok(HashChange::Delete { field }),
         HASH_DEADLINE => Ok(HashChange::Deadline { field, deadline_ms: Some(take_varint(input)?) }),
         HASH_PERSIST => Ok(HashChange::Deadline { field, deadline_ms: None }),
@@ -147,12 +147,12 @@ fn take_hash<'a>(what: u8, input: &mut &'a [u8]) -> Result<HashChange<'a>, Effec
 
 fn take_list<'a>(what: u8, input: &mut &'a [u8]) -> Result<ListChange<'a>, EffectError> {
     Ok(match what {
-        LIST_PUSH_FRONT => ListChange::PushFront { item: take_bytes(input)? },
-        LIST_PUSH_BACK => ListChange::PushBack { item: take_bytes(input)? },
+        LIST_PUSH_FRONT => ListChange::PushFront { item: take_bytes(input)?.into() },
+        LIST_PUSH_BACK => ListChange::PushBack { item: take_bytes(input)?.into() },
         LIST_POP_FRONT => ListChange::PopFront { count: take_length(input)? },
         LIST_POP_BACK => ListChange::PopBack { count: take_length(input)? },
-        LIST_SET => ListChange::Set { index: take_length(input)?, item: take_bytes(input)? },
-        LIST_INSERT => ListChange::Insert { index: take_length(input)?, item: take_bytes(input)? },
+        LIST_SET => ListChange::Set { index: take_length(input)?, item: take_bytes(input)?.into() },
+        LIST_INSERT => ListChange::Insert { index: take_length(input)?, item: take_bytes(input)?.into() },
         LIST_REMOVE_FROM_FRONT | LIST_REMOVE_FROM_BACK => {
             let item = take_bytes(input)?;
             let from_back = what == LIST_REMOVE_FROM_BACK;

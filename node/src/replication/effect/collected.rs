@@ -166,12 +166,12 @@ impl Effects {
 
     /// Something happened inside a collection.
     pub fn change(&mut self, place: Place<'_>, change: Change<'_>) {
-        self.push(Some(place.position), &Effect::Change { key: place.key, change });
-    }
-
-    /// The same, where `item` is its [`Change::long_item`], which is held on to.
-    pub fn change_held(&mut self, place: Place<'_>, change: Change<'_>, item: Bytes) {
-        self.push_held(place, |out| Effect::encode_change(place.key, &change, item, out));
+        match change.long_item() {
+            Some(item) => {
+                self.push_held(place, |out| Effect::encode_change(place.key, &change, item.to_bytes(), out))
+            }
+            None => self.push(Some(place.position), &Effect::Change { key: place.key, change }),
+        }
     }
 
     /// The key has this deadline now.

@@ -159,7 +159,7 @@ impl<'a> State<'a> {
                 let mut fields = Vec::new();
                 for _ in 0..self.count / 2 {
                     let Some((field, value)) = items.next().zip(items.next()) else { break };
-                    hash.apply(&HashChange::Set { field, value });
+                    hash.apply(&HashChange::Set { field, value: value.into() });
                     fields.push(field);
                 }
                 let deadlines = items.next().and_then(take_deadlines).unwrap_or_default();
@@ -169,7 +169,7 @@ impl<'a> State<'a> {
                 true
             }
             (Kind::List, Value::List(list)) => {
-                items.for_each(|item| list.apply(&ListChange::PushBack { item }));
+                items.for_each(|item| list.apply(&ListChange::PushBack { item: item.into() }));
                 true
             }
             (Kind::Stream, Value::Stream(stream)) => stream.append_parts(items),
@@ -226,7 +226,7 @@ mod tests {
         ) {
             let mut hash = Hash::default();
             for (field, (value, deadline)) in &pairs {
-                hash.apply(&HashChange::Set { field, value });
+                hash.apply(&HashChange::Set { field, value: value.into() });
                 let deadline_ms = deadline.filter(|deadline| *deadline < u64::MAX);
                 hash.apply(&HashChange::Deadline { field, deadline_ms });
             }
@@ -237,7 +237,7 @@ mod tests {
         #[test]
         fn a_list_reads_back(items in proptest::collection::vec(any::<Vec<u8>>(), 1..50)) {
             let mut list = List::default();
-            items.iter().for_each(|item| list.apply(&ListChange::PushBack { item }));
+            items.iter().for_each(|item| list.apply(&ListChange::PushBack { item: item.into() }));
             let value = Value::List(Box::new(list));
             prop_assert_eq!(read_back(&value), value);
         }
@@ -313,7 +313,7 @@ mod tests {
         let (mut set, mut hash, mut sorted) = (Set::default(), Hash::default(), SortedSet::default());
         for member in names.iter().map(String::as_bytes) {
             set.add(member);
-            hash.apply(&HashChange::Set { field: member, value: member });
+            hash.apply(&HashChange::Set { field: member, value: member.into() });
             sorted.put(member, Score::default());
         }
         for member in names[..590].iter().map(String::as_bytes) {

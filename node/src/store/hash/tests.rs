@@ -13,11 +13,11 @@ fn name(number: u16) -> Vec<u8> {
 
 #[test]
 fn a_long_value_that_is_held_is_kept_where_it_is_and_counted() {
-    let (mut hash, held) = (Hash::default(), Bytes::from(vec![7; 1 << 20]));
-    hash.apply_held(&HashChange::Set { field: b"f", value: &held }, Some(&held));
+    let (mut hash, held) = (Hash::default(), bytes::Bytes::from(vec![7; 1 << 20]));
+    hash.apply(&HashChange::Set { field: b"f", value: Item::Held(&held) });
     assert_eq!(hash.view().get(b"f").map(<[u8]>::as_ptr), Some(held.as_ptr()));
     assert_eq!(hash.heap_bytes() >> 16, held.len() >> 16);
-    hash.apply(&HashChange::Set { field: b"f", value: b"short" });
+    hash.apply(&HashChange::Set { field: b"f", value: b"short".into() });
     assert!(held.is_unique() && hash.heap_bytes() < 4096);
 }
 
@@ -35,7 +35,7 @@ proptest! {
                 hash.apply(&HashChange::Delete { field: &field });
                 model.remove(&field);
             } else {
-                hash.apply(&HashChange::Set { field: &field, value: &value });
+                hash.apply(&HashChange::Set { field: &field, value: Item::Plain(&value) });
                 model.insert(field.clone(), value.clone());
             }
             prop_assert_eq!(hash.view().get(&field), model.get(&field).map(Vec::as_slice));
@@ -55,7 +55,7 @@ proptest! {
     ) {
         let mut hash = Hash::default();
         for number in 0..700 {
-            hash.apply(&HashChange::Set { field: &name(number), value: b"" });
+            hash.apply(&HashChange::Set { field: &name(number), value: b"".into() });
         }
         let (mut cursor, mut seen, mut gone) = (0, Vec::new(), removed.iter());
         loop {

@@ -41,12 +41,12 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn change(step: &Step) -> ListChange<'_> {
     match step {
-        Step::PushFront(item) => ListChange::PushFront { item },
-        Step::PushBack(item) => ListChange::PushBack { item },
+        Step::PushFront(item) => ListChange::PushFront { item: item.into() },
+        Step::PushBack(item) => ListChange::PushBack { item: item.into() },
         Step::PopFront(count) => ListChange::PopFront { count: *count },
         Step::PopBack(count) => ListChange::PopBack { count: *count },
-        Step::Set(index, item) => ListChange::Set { index: *index, item },
-        Step::Insert(index, item) => ListChange::Insert { index: *index, item },
+        Step::Set(index, item) => ListChange::Set { index: *index, item: item.into() },
+        Step::Insert(index, item) => ListChange::Insert { index: *index, item: item.into() },
         Step::RemoveEqual(item, limit, from_back) => {
             ListChange::RemoveEqual { item, limit: *limit, from_back: *from_back }
         }
@@ -112,11 +112,11 @@ proptest! {
 
 #[test]
 fn a_long_item_that_is_held_is_kept_where_it_is_and_counted() {
-    let (mut list, held) = (List::default(), Bytes::from(vec![7; 1 << 20]));
-    list.apply_held(&ListChange::PushBack { item: &held }, Some(&held));
+    let (mut list, held) = (List::default(), bytes::Bytes::from(vec![7; 1 << 20]));
+    list.apply(&ListChange::PushBack { item: Item::Held(&held) });
     assert_eq!(list.view().get(0).map(<[u8]>::as_ptr), Some(held.as_ptr()));
     assert_eq!(list.heap_bytes() >> 16, held.len() >> 16);
-    list.apply(&ListChange::Set { index: 0, item: b"short" });
+    list.apply(&ListChange::Set { index: 0, item: b"short".into() });
     assert!(held.is_unique() && list.heap_bytes() < 4096);
 }
 
@@ -124,8 +124,8 @@ fn a_long_item_that_is_held_is_kept_where_it_is_and_counted() {
 fn items_of_one_byte_fill_blocks_from_both_ends() {
     let mut list = List::default();
     for number in 0..20_000u32 {
-        list.apply(&ListChange::PushFront { item: &number.to_le_bytes() });
-        list.apply(&ListChange::PushBack { item: &number.to_le_bytes() });
+        list.apply(&ListChange::PushFront { item: Item::Plain(&number.to_le_bytes()) });
+        list.apply(&ListChange::PushBack { item: Item::Plain(&number.to_le_bytes()) });
     }
     // 40,000 items of 6 bytes: a block and a half beside the full ones, and room that grows by doubling.
     assert!(list.heap_bytes() < 40_000 * 6 * 2, "{}", list.heap_bytes());

@@ -31,13 +31,13 @@ fn collection((kind, count, has_integers): (Kind, u32, bool)) -> Value {
         let item = format!("{}{}", if has_integers { "" } else { "item " }, number * 999).into_bytes();
         let item = &item[..];
         let change = match kind {
-            Kind::Hash => Change::Hash(HashChange::Set { field: item, value: item }),
-            Kind::List => Change::List(ListChange::PushBack { item }),
+            Kind::Hash => Change::Hash(HashChange::Set { field: item, value: item.into() }),
+            Kind::List => Change::List(ListChange::PushBack { item: item.into() }),
             Kind::Set => Change::Set(SetChange::Add { member: item }),
             Kind::SortedSet => Change::SortedSet(SortedSetChange::Put { member: item, score: Score::ONE }),
             Kind::Stream => Change::Stream(StreamChange::DestroyGroup { group: item }),
         };
-        change.apply(&mut value, None);
+        change.apply(&mut value);
     }
     value
 }

@@ -107,9 +107,9 @@ proptest! {
                     let deadline_ms = deadline_ms.map(|ms| now_ms + ms);
                     let empty = || (super::super::Kind::Hash.empty(), None);
                     let entry = model.entry(name.clone()).or_insert_with(empty);
-                    for change in [HashChange::Set { field, value: b"v" }, HashChange::Deadline { field, deadline_ms }] {
+                    for change in [HashChange::Set { field, value: b"v".into() }, HashChange::Deadline { field, deadline_ms }] {
                         let change = Change::Hash(change);
-                        change.apply(&mut entry.0, None);
+                        change.apply(&mut entry.0);
                         keyspace.change_collection(keyspace.place(&name), &change, garbage);
                     }
                 }

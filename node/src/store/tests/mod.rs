@@ -104,7 +104,7 @@ impl Write {
                 let (key, field) = (format!("hash:{}", number % 5), &[*field % 16][..]);
                 let change = match &value[..] {
                     [] => HashChange::Delete { field },
-                    value => HashChange::Set { field, value },
+                    value => HashChange::Set { field, value: value.into() },
                 };
                 each(Effect::Change { key: key.as_bytes(), change: Change::Hash(change) });
             }
@@ -174,7 +174,7 @@ fn model_apply(model: &mut Content, effect: Effect<'_>) {
         }
         Effect::Change { key, change } => {
             let entry = model.entry(key.to_vec()).or_insert_with(|| (change.kind().empty(), None));
-            change.apply(&mut entry.0, None);
+            change.apply(&mut entry.0);
             if entry.0.is_over() {
                 model.remove(key);
             }
@@ -412,7 +412,7 @@ fn expired_keys_are_hidden_at_once_and_removed_by_a_read() {
 fn a_short_string_is_read_at_once_and_nothing_else_is() {
     let mut keyspace = filled(4);
     keyspace.apply(
-        &Effect::Change { key: b"list", change: Change::List(ListChange::PushBack { item: b"x" }) },
+        &Effect::Change { key: b"list", change: Change::List(ListChange::PushBack { item: b"x".into() }) },
         &Source::none(),
         &mut Garbage::default(),
     );

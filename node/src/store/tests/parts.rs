@@ -64,7 +64,7 @@ impl Pair {
         let mut number = 0;
         for edit in before {
             number += 1;
-            Edit { number, ..edit }.with(|change| change.apply(&mut value, None));
+            Edit { number, ..edit }.with(|change| change.apply(&mut value));
         }
         let mut garbage = Garbage::default();
         if !value.is_over() {

@@ -118,7 +118,7 @@ fn list(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
     let mut list = List::default();
     each(form, input, |item| {
         let Item::Member(item) = item else { return false };
-        list.apply(&ListChange::PushBack { item });
+        list.apply(&ListChange::PushBack { item: item.into() });
         true
     })?;
     Ok(Value::List(Box::new(list)))
@@ -153,7 +153,7 @@ fn hash(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
     each(form, input, |item| {
         let Item::Field { field, value, deadline_ms } = item else { return false };
         let is_new = hash.view().get(field).is_none();
-        hash.apply(&HashChange::Set { field, value });
+        hash.apply(&HashChange::Set { field, value: value.into() });
         if deadline_ms.is_some() {
             hash.apply(&HashChange::Deadline { field, deadline_ms });
         }

@@ -205,7 +205,7 @@ proptest! {
     ) {
         let mut hash = Hash::default();
         for (field, (value, deadline)) in &pairs {
-            hash.apply(&HashChange::Set { field, value });
+            hash.apply(&HashChange::Set { field, value: value.into() });
             hash.apply(&HashChange::Deadline { field, deadline_ms: deadline.map(u64::from) });
         }
         let value = Value::Hash(Box::new(hash));

@@ -1,0 +1,82 @@
+//! Lengthy commands run on another thread, and those who need their partition meanwhile stand in line.
+//!
+//! For: a worker that goes on serving all other partitions. A command that is lengthy, or finds its partition occupied by
+//! one, is left as a task and ends its batch; here it gets its turn, first come first served.
+//! Not here: which commands are lengthy (`command::lengthy`), the line itself (`Store::occupy`), running (`local`).
+
+use std::sync::Arc;
+
+use korum_protocol::map::PartitionId;
+use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::rope::Rope;
+
+use super::batch::Batch;
+use super::parts::{Counted, Into, Task, TaskState};
+use crate::env::random::random;
+use crate::executor::blocking;
+use crate::node::Node;
+
+/// What a batch stands in line for.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted {
+    pub partition: PartitionId,
+    /// The command that needs another thread there; without one, the partition was occupied.
+    pub lengthy: Option<usize>,
+}
+
+impl Batch {
+    /// Does something of it stand in line?
+    #[must_use]
+    pub fn wants_turn(&self) -> bool {
+        self.wanted.is_some()
+    }
+
+    /// Waits for that turn, for as long as those before it take, and runs what stood in line. `input` holds the batch's
+    /// requests. It may want another one afterwards.
+    ///
+    /// Dropping this leaves an empty batch, and a lengthy command that has begun runs to its end.
+    pub async fn take_turn(&mut self, node: &Arc<Node>, input: &[u8]) {
+        let Some(Wanted { partition, lengthy }) = self.wanted.take() else { return };
+        let _turn = node.store().occupy(partition).await;
+        let Some(command) = lengthy else { return self.run_pending(node, input) };
+        let is_it = |task: &Task| {
+            (task.command, task.partition) == (command, partition) && task.state == TaskState::Pending
+        };
+        // Under a newer map it may have been sent to another node.
+        let Some(task) = self.tasks.iter().position(is_it) else { return };
+        let mut request = Rope::new();
+        self.encode_task(task, input, &mut request);
+        let (mut batch, node) = (std::mem::replace(self, Self::new(random())), Arc::clone(node));
+        let run = blocking(move || {
+            batch.run_lengthy(&node, task, &request.into_bytes());
+            batch
+        });
+        *self = run.await.expect("that thread ends only with this one");
+    }
+
+    /// Runs a task, on a thread that serves nobody else. If it cannot run now, it stays pending.
+    fn run_lengthy(&mut self, node: &Node, task: usize, request: &[u8]) {
+        let mut parser = RequestParser::new(RequestLimits::unlimited());
+        let Ok(Parsed::Request { .. }) = parser.parse(request) else {
+            unreachable!("a task's request was parsed or encoded before")
+        };
+        let Task { command, partition, spec, .. } = self.tasks[task];
+        let (args, caller, began) = (parser.args(request), self.commands[command].caller, node.clock().now());
+        self.begin_again(node);
+        self.scratch.clear();
+        self.is_lengthy = true;
+        let has_run = self.execute_for(node, command, partition, spec, &args, caller, Into::Scratch);
+        self.is_lengthy = false;
+        if !has_run {
+            return;
+        }
+        let reply = std::mem::take(&mut self.scratch).into_held();
+        self.tasks[task].state =
+            TaskState::Done(self.means.later.take().map_or(reply, |later| later.write()));
+        if self.commands[command].counted == Counted::Nothing {
+            self.late.push((command, node.clock().now().since(began)));
+        }
+        // The worker would need long to give back what they have grown to.
+        self.effects = Default::default();
+    }
+}

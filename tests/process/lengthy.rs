@@ -1,0 +1,133 @@
+//! Commands that take long: only their own partition waits for them, and there everybody gets a turn.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::wait::Ends;
+use korum_tests::harness::{alone, wait};
+
+/// Three nodes of one worker each, with a set `{big}set` of so many members; which of them is its primary, and another.
+fn with_set(members: usize) -> (Cluster, usize, usize) {
+    let cluster = Cluster::start_with(3, &["--threads", "1", "--request-timeout", "20s"]);
+    let primary = cluster.primary_of("{big}");
+    let mut client = patient(&cluster, primary);
+    for first in (0..members).step_by(10_000) {
+        let words: String = (first..first + 10_000).map(|member| format!(" m{member}")).collect();
+        assert_eq!(client.call(&format!("SADD {{big}}set{words}")).expect("SADD").integer(), Some(10_000));
+    }
+    (cluster, primary, (primary + 1) % 3)
+}
+
+fn patient(cluster: &Cluster, node: usize) -> Connection {
+    let client = cluster.client(node);
+    client.patience(Duration::from_secs(60)).expect("a deadline");
+    client
+}
+
+fn words(line: &str) -> Vec<Vec<u8>> {
+    line.split(' ').map(Vec::from).collect()
+}
+
+#[test]
+fn other_partitions_are_served_meanwhile_though_somebody_asks_for_its_own() {
+    let _alone = alone();
+    let (cluster, primary, other) = with_set(500_000);
+    let mut near = (0..).map(|number| format!("near:{number}"));
+    let near = near.find(|key| cluster.primary_of(key) == primary).expect("it has many partitions");
+    for node in [primary, other] {
+        let is_over = AtomicBool::new(false);
+        let longest_of = |mut client: Connection, command: String| {
+            let mut longest = Duration::ZERO;
+            while !is_over.load(Ordering::Relaxed) {
+                let began = Instant::now();
+                assert!(client.call(&command).expect("INCR").integer().is_some());
+                longest = longest.max(began.elapsed());
+            }
+            longest
+        };
+        let (took, beside, behind) = thread::scope(|scope| {
+            let ends = Ends(&is_over);
+            let [beside, behind] = [&near[..], "{big}count"].map(|key| {
+                let (client, command) = (patient(&cluster, node), format!("INCR {key}"));
+                scope.spawn(|| longest_of(client, command))
+            });
+            let began = Instant::now();
+            let stored =
+                patient(&cluster, node).call("ZUNIONSTORE {big}sorted 1 {big}set").expect("an answer");
+            assert_eq!(stored.integer(), Some(500_000), "{stored:?}");
+            let took = began.elapsed();
+            drop(ends);
+            (took, beside.join().expect("no error"), behind.join().expect("no error"))
+        });
+        assert!(behind > took / 3, "its own partition waited {behind:?} of {took:?}");
+        assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
+    }
+}
+
+#[test]
+fn all_get_their_turn_in_the_order_of_their_pipelines_and_it_is_on_the_copy() {
+    const ROUNDS: usize = 15;
+    let _alone = alone();
+    let (mut cluster, primary, other) = with_set(20_000);
+    thread::scope(|scope| {
+        for (number, node) in [primary, other, primary, other].into_iter().enumerate() {
+            let (mut copier, mut counter) = (patient(&cluster, node), patient(&cluster, node));
+            scope.spawn(move || {
+                let to = format!("{{big}}{number}");
+                let lines = [
+                    format!("DEL {to}"),
+                    format!("SUNIONSTORE {to}:new {{big}}set"),
+                    format!("SADD {to}:new more"),
+                    format!("RENAME {to}:new {to}"),
+                    format!("SCARD {to}"),
+                ];
+                for _ in 0..ROUNDS {
+                    let replies =
+                        copier.pipeline(&lines.each_ref().map(|line| words(line))).expect("answers");
+                    let numbers: Vec<_> = replies[1..].iter().map(Reply::integer).collect();
+                    assert_eq!(numbers, [Some(20_000), Some(1), None, Some(20_001)], "{replies:?}");
+                }
+            });
+            scope.spawn(move || {
+                for _ in 0..ROUNDS {
+                    let lines = ["INCR {big}count", "MULTI", "INCR {big}count", "EXEC", "DBSIZE"];
+                    let replies = counter.pipeline(&lines.map(words)).expect("answers");
+                    assert!(replies.iter().all(|reply| reply.error().is_none()), "{replies:?}");
+                }
+            });
+        }
+    });
+    for node in [primary, other] {
+        let told = cluster.client(node).call("INFO commandstats").expect("INFO").text();
+        assert!(told.contains(&format!("cmdstat_sunionstore:calls={},", 2 * ROUNDS)), "{told}");
+    }
+    cluster.kill(primary);
+    let count = wait::until("the copy serves", Duration::from_secs(20), || {
+        let reply = cluster.client(other).call("GET {big}count").map_err(|error| error.to_string())?;
+        reply.error().map_or(Ok(reply.text()), |text| Err(text.to_owned()))
+    });
+    assert_eq!(count, (8 * ROUNDS).to_string());
+    for number in 0..4 {
+        let members = cluster.client(other).call(&format!("SCARD {{big}}{number}")).expect("SCARD");
+        assert_eq!(members.integer(), Some(20_001));
+    }
+}
+
+#[test]
+fn the_slow_log_has_it_with_the_time_that_it_took() {
+    let (cluster, primary, other) = with_set(100_000);
+    let mut client = cluster.client(primary);
+    assert!(client.call("CONFIG SET slowlog-log-slower-than 2000").expect("CONFIG").is_ok());
+    for node in [primary, other] {
+        assert!(client.call("SLOWLOG RESET").expect("SLOWLOG").is_ok());
+        assert!(
+            patient(&cluster, node).call("SORT {big}set ALPHA LIMIT 0 1").expect("SORT").error().is_none()
+        );
+        let log = client.call("SLOWLOG GET").expect("SLOWLOG");
+        let sorts = log.items().iter().filter(|entry| entry.items()[3].items()[0].text() == "SORT");
+        assert_eq!(sorts.count(), 1, "{log:?}");
+    }
+}
