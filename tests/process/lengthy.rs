@@ -5,13 +5,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::Cluster;
-use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::resp::{Connection, Reply, encode};
 use korum_tests::harness::wait::Ends;
 use korum_tests::harness::{alone, wait};
 
 /// Three nodes of one worker each, with a set `{big}set` of so many members; which of them is its primary, and another.
-fn with_set(members: usize) -> (Cluster, usize, usize) {
-    let cluster = Cluster::start_with(3, &["--threads", "1", "--request-timeout", "20s"]);
+fn with_set(members: usize, request_timeout: &str) -> (Cluster, usize, usize) {
+    let cluster = Cluster::start_with(3, &["--threads", "1", "--request-timeout", request_timeout]);
     let primary = cluster.primary_of("{big}");
     let mut client = patient(&cluster, primary);
     for first in (0..members).step_by(10_000) {
@@ -34,7 +34,7 @@ fn words(line: &str) -> Vec<Vec<u8>> {
 #[test]
 fn other_partitions_are_served_meanwhile_though_somebody_asks_for_its_own() {
     let _alone = alone();
-    let (cluster, primary, other) = with_set(500_000);
+    let (cluster, primary, other) = with_set(500_000, "20s");
     let mut near = (0..).map(|number| format!("near:{number}"));
     let near = near.find(|key| cluster.primary_of(key) == primary).expect("it has many partitions");
     for node in [primary, other] {
@@ -71,7 +71,7 @@ fn other_partitions_are_served_meanwhile_though_somebody_asks_for_its_own() {
 fn all_get_their_turn_in_the_order_of_their_pipelines_and_it_is_on_the_copy() {
     const ROUNDS: usize = 15;
     let _alone = alone();
-    let (mut cluster, primary, other) = with_set(20_000);
+    let (mut cluster, primary, other) = with_set(20_000, "20s");
     thread::scope(|scope| {
         for (number, node) in [primary, other, primary, other].into_iter().enumerate() {
             let (mut copier, mut counter) = (patient(&cluster, node), patient(&cluster, node));
@@ -118,7 +118,7 @@ fn all_get_their_turn_in_the_order_of_their_pipelines_and_it_is_on_the_copy() {
 
 #[test]
 fn the_slow_log_has_it_with_the_time_that_it_took() {
-    let (cluster, primary, other) = with_set(100_000);
+    let (cluster, primary, other) = with_set(100_000, "20s");
     let mut client = cluster.client(primary);
     assert!(client.call("CONFIG SET slowlog-log-slower-than 2000").expect("CONFIG").is_ok());
     for node in [primary, other] {
@@ -130,4 +130,45 @@ fn the_slow_log_has_it_with_the_time_that_it_took() {
         let sorts = log.items().iter().filter(|entry| entry.items()[3].items()[0].text() == "SORT");
         assert_eq!(sorts.count(), 1, "{log:?}");
     }
+}
+
+#[test]
+fn a_command_that_may_wait_looks_at_its_key_however_short_its_time_is() {
+    let (cluster, primary, other) = with_set(100_000, "20s");
+    for node in [primary, other] {
+        let (mut client, is_over) = (patient(&cluster, node), AtomicBool::new(false));
+        thread::scope(|scope| {
+            let _ends = Ends(&is_over);
+            let (mut sorter, is_over) = (patient(&cluster, primary), &is_over);
+            scope.spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    sorter.call("SORT {big}set ALPHA LIMIT 0 1").expect("SORT");
+                }
+            });
+            for _ in 0..10 {
+                client.call("RPUSH {big}queue item").expect("RPUSH");
+                let popped = client.call("BLPOP {big}queue 0.005").expect("BLPOP");
+                assert_eq!(popped.items().len(), 2, "{popped:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn what_was_given_up_in_the_line_does_not_come_behind_the_next_command() {
+    let _alone = alone();
+    let (cluster, primary, other) = with_set(100_000, "500ms");
+    let sort = "SORT {big}set ALPHA LIMIT 0 1";
+    let (mut client, began) = (patient(&cluster, primary), Instant::now());
+    client.call(sort).expect("SORT");
+    let count = Duration::from_secs(3).div_duration_f64(began.elapsed()) as usize + 2;
+    let mut line: Vec<_> = (0..count).map(|_| patient(&cluster, primary)).collect();
+    let request = encode(&sort.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    line.iter_mut().for_each(|sorter| sorter.send(&request).expect("SORT"));
+    line[0].reply().expect("SORT");
+    let late = patient(&cluster, other).call(&format!("{sort} STORE {{big}}late")).expect("an answer");
+    assert!(late.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{late:?}");
+    // Behind it in the line.
+    client.call(sort).expect("SORT");
+    assert_eq!(client.call("EXISTS {big}late").expect("EXISTS").integer(), Some(0));
 }

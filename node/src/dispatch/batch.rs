@@ -26,7 +26,7 @@ use super::means::Means;
 use super::parts::{Combine, CommandReply, Counted, Failure, Into, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::route::{NOT_SERVED, Port, Route, route};
-use super::turn::Wanted;
+use super::turn::{Patron, Wanted};
 use super::{execute, notable, split};
 use crate::admin::stats::Counter;
 use crate::command::{Call, Later, Looks, Names, key};
@@ -66,8 +66,10 @@ pub struct Batch {
     pub(super) later: Vec<(usize, Later)>,
     /// The first command that stands in line.
     pub(super) wanted: Option<Wanted>,
-    /// The command that is run next is lengthy, and has a thread for itself.
-    pub(super) is_lengthy: bool,
+    /// What is run next waits at its partition's lock, and runs on this thread however long it takes.
+    pub(super) skips_line: bool,
+    /// Of a forwarded batch that stands in line.
+    pub(super) patron: Option<Patron>,
     /// Commands that were put off and are not counted yet, and how long they took.
     pub(super) late: Vec<(usize, Duration)>,
     /// Commands that ran in rows (`short`): their replies are where they belong, and no errors.
@@ -114,7 +116,8 @@ impl Batch {
             effects: Effects::default(),
             later: Vec::new(),
             wanted: None,
-            is_lengthy: false,
+            skips_line: false,
+            patron: None,
             late: Vec::new(),
             short: 0,
             until_sampled,

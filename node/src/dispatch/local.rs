@@ -16,7 +16,7 @@ use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
 use super::route::Port;
-use super::turn::Wanted;
+use super::turn::{Patron, Wanted};
 use super::{execute, functions, notable, publish, track};
 use crate::command::{Names, Prospect};
 use crate::node::Node;
@@ -76,11 +76,16 @@ impl Batch {
             Room::None(_) => self.means.is_full = true,
         }
         let store = node.store();
-        let guard = if self.is_lengthy { Some(store.lock(id)) } else { store.lock_unless_occupied(id) };
+        let guard = if self.skips_line { Some(store.lock(id)) } else { store.lock_unless_occupied(id) };
         let Some(mut guard) = guard else {
             self.stand_in_line(Wanted { partition: id, lengthy: None });
             return false;
         };
+        // Under the lock: what its client says next may be here already.
+        if self.patron.as_ref().is_some_and(Patron::has_given_up) {
+            self.block(id);
+            return false;
+        }
         let partition = &mut *guard;
         let admitted = match &mut partition.role {
             Role::Primary(primary) if primary.admits(true) == Admission::Ready => Some((primary, false)),
@@ -102,7 +107,7 @@ impl Batch {
         };
         let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
         let names = Names::of(&keyspace.databases, caller);
-        if (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() && !self.is_lengthy {
+        if (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() && !self.skips_line {
             self.stand_in_line(Wanted { partition: id, lengthy: Some(command) });
             return false;
         }

@@ -58,3 +58,4 @@ mod stop;
 pub use batch::Batch;
 pub use caller::Caller;
 pub use route::Port;
+pub use turn::Patron;

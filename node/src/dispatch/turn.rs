@@ -1,10 +1,11 @@
 //! Lengthy commands run on another thread, and those who need their partition meanwhile stand in line.
 //!
 //! For: a worker that goes on serving all other partitions. A command that is lengthy, or finds its partition occupied by
-//! one, is left as a task and ends its batch; here it gets its turn, first come first served.
+//! one, is left as a task and ends its batch; here it gets its turn, behind those who stood in line before.
 //! Not here: which commands are lengthy (`command::lengthy`), the line itself (`Store::occupy`), running (`local`).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use korum_protocol::map::PartitionId;
 use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
@@ -24,7 +25,30 @@ pub(super) struct Wanted {
     pub lengthy: Option<usize>,
 }
 
+/// The node that waits for a forwarded batch. Once it has told its client that the outcome is unknown, the batch must not
+/// run any more: it would come behind that client's next commands.
+pub struct Patron {
+    /// The batch's number on its connection.
+    pub id: u64,
+    /// Batches up to this number are given up.
+    pub given_up: Arc<AtomicU64>,
+}
+
+impl Patron {
+    pub(super) fn has_given_up(&self) -> bool {
+        self.id <= self.given_up.load(SeqCst)
+    }
+}
+
 impl Batch {
+    /// Takes all turns that a forwarded batch wants; what is given up meanwhile stays undone.
+    pub async fn take_turns(&mut self, node: &Arc<Node>, input: &[u8], patron: Patron) {
+        self.patron = Some(patron);
+        while self.wants_turn() {
+            self.take_turn(node, input).await;
+        }
+    }
+
     /// Does something of it stand in line?
     #[must_use]
     pub fn wants_turn(&self) -> bool {
@@ -35,7 +59,7 @@ impl Batch {
     /// requests. It may want another one afterwards.
     ///
     /// Dropping this leaves an empty batch, and a lengthy command that has begun runs to its end.
-    pub async fn take_turn(&mut self, node: &Arc<Node>, input: &[u8]) {
+    pub(super) async fn take_turn(&mut self, node: &Arc<Node>, input: &[u8]) {
         let Some(Wanted { partition, lengthy }) = self.wanted.take() else { return };
         let _turn = node.store().occupy(partition).await;
         let Some(command) = lengthy else { return self.run_pending(node, input) };
@@ -64,9 +88,9 @@ impl Batch {
         let (args, caller, began) = (parser.args(request), self.commands[command].caller, node.clock().now());
         self.begin_again(node);
         self.scratch.clear();
-        self.is_lengthy = true;
+        self.skips_line = true;
         let has_run = self.execute_for(node, command, partition, spec, &args, caller, Into::Scratch);
-        self.is_lengthy = false;
+        self.skips_line = false;
         if !has_run {
             return;
         }

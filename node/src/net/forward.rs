@@ -11,7 +11,8 @@
 //! told     requests, as RESP                 (that nobody answers)
 //! waiting  id u64 | caller 18 | client u64 | number u64 | resumed u8 | one request, as RESP
 //!                                          (of a command that waits; its reply comes when there is one)
-//! cancel   id u64                          (of a command that waits: it shall not; its reply comes, or a null)
+//! cancel   id u64                          (of a command that waits: it shall not; its reply comes, or a null;
+//!                                           of a batch that is given up: it shall not begin any more)
 //! goodbye  (nothing)                        (the last frame of a node that leaves: what it has not answered by
 //!                                           now it has not executed, and it can be sent elsewhere)
 //! ```
@@ -61,7 +62,7 @@ const GOODBYE: u8 = 3;
 const TOLD: u8 = 4;
 /// Frame kind: a request that may wait.
 const WAITING: u8 = 5;
-/// Frame kind: a request that waits shall not any more.
+/// Frame kind: a request that waits, also for its turn, shall not any more.
 const CANCEL: u8 = 6;
 /// Unsent bytes at which a peer's connection takes no more: the batch waits and tries again.
 const OUTBOX_BYTES_MAX: usize = 64 << 20;
@@ -87,9 +88,8 @@ type Outcome = Result<Answers, ForwardError>;
 
 /// A batch on its way.
 pub struct Pending {
-    receiver: Option<oneshot::Receiver<Outcome>>,
-    /// How many pieces of long answers, of this batch or another, have come from there.
-    pieces: Arc<AtomicU64>,
+    /// Where it was sent, under which number, and where its answers come.
+    sent: Option<(Arc<Channel>, u64, oneshot::Receiver<Outcome>)>,
 }
 
 impl Pending {
@@ -99,7 +99,7 @@ impl Pending {
     /// # Errors
     /// When there will be none, or none have come.
     pub async fn wait_until(self, clock: &Clock, deadline: Tick) -> Outcome {
-        let Some(mut receiver) = self.receiver else { return Err(ForwardError::NotSent) };
+        let Some((channel, id, mut receiver)) = self.sent else { return Err(ForwardError::NotSent) };
         match receiver.try_recv() {
             Ok(outcome) => return outcome,
             Err(TryRecvError::Closed) => return Err(ForwardError::Unknown),
@@ -108,11 +108,12 @@ impl Pending {
         let latest = deadline + transfer_time(BULK_BYTES_MAX);
         let mut left = deadline.since(clock.now());
         loop {
-            let seen = self.pieces.load(Ordering::Relaxed);
+            let seen = channel.pieces.load(Ordering::Relaxed);
             if let Ok(answers) = tokio::time::timeout(left, &mut receiver).await {
                 return answers.unwrap_or(Err(ForwardError::Unknown));
             }
-            if self.pieces.load(Ordering::Relaxed) == seen || clock.now() >= latest {
+            if channel.pieces.load(Ordering::Relaxed) == seen || clock.now() >= latest {
+                channel.cancel(id);
                 return Err(ForwardError::Unknown);
             }
             left = BETWEEN_PIECES;
@@ -141,7 +142,7 @@ pub struct Channel {
     appended: Notify,
     ids: AtomicU64,
     is_closed: AtomicBool,
-    /// See [`Pending`].
+    /// How many pieces of long answers, of any batch, have come.
     pieces: Arc<AtomicU64>,
 }
 
@@ -243,6 +244,19 @@ impl Channel {
         Some(receiver)
     }
 
+    /// Tells the peer that nobody waits for a batch or a command any more.
+    fn cancel(&self, id: u64) {
+        let head = Head::from_slice(&id.to_be_bytes());
+        let frame = Unsent { id, kind: CANCEL, head, requests: Rope::new() };
+        let mut state = self.state();
+        if !state.is_closed {
+            state.unsent_bytes += frame.len();
+            state.unsent.push_back(frame);
+        }
+        drop(state);
+        self.appended.notify_one();
+    }
+
     /// The next body of what nobody answers.
     fn take_told(&self) -> Option<Rope> {
         let mut state = self.state();
@@ -306,13 +320,13 @@ impl Forwards {
     #[must_use]
     pub fn send(&self, target: NodeId, caller: [u8; CALLER_BYTES], requests: Rope, count: usize) -> Pending {
         let Some(channel) = self.channel(target) else {
-            return Pending { receiver: None, pieces: Arc::default() };
+            return Pending { sent: None };
         };
         let id = channel.ids.fetch_add(1, Ordering::Relaxed);
         let mut head = Head::from_slice(&id.to_be_bytes());
         head.extend_from_slice(&caller);
         let receiver = channel.append(Unsent { id, kind: REQUESTS, head, requests }, count);
-        Pending { receiver, pieces: Arc::clone(&channel.pieces) }
+        Pending { sent: receiver.map(|receiver| (channel, id, receiver)) }
     }
 
     fn channel(&self, target: NodeId) -> Option<Arc<Channel>> {

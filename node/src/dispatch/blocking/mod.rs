@@ -121,6 +121,8 @@ fn run_now(
     let mut parser = RequestParser::new(RequestLimits::unlimited());
     let mut batch = Box::new(Batch::new(random()));
     batch.begin(node);
+    // Its time to wait could end in the line, and then it would answer that there is nothing without having looked.
+    batch.skips_line = true;
     batch.open(0..request.len(), caller);
     let parsed = parser.parse(request);
     let args = parser.args(request);

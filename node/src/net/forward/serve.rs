@@ -88,11 +88,10 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
                 continue;
             }
             let permit = Arc::clone(&permits).acquire_owned().await.map_err(|error| error.to_string())?;
-            let (node, replies) = (Arc::clone(&node), replies.clone());
+            let (node, replies, patron) = (Arc::clone(&node), replies.clone(), parkings.patron(id));
             tokio::spawn(async move {
-                while batch.wants_turn() {
-                    batch.take_turn(&node, &requests).await;
-                }
+                batch.take_turns(&node, &requests, patron).await;
+                batch.count_looks(&node);
                 let deadline = node.clock().now() + patience;
                 batch.settle_forwarded(&node, deadline).await;
                 let whose = || ("forwarded".to_owned(), String::new());

@@ -4,6 +4,7 @@
 //! Not here: what it waits for (`dispatch::blocking`).
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
@@ -13,11 +14,11 @@ use korum_protocol::rope::Rope;
 use tokio::sync::{mpsc, oneshot};
 
 use super::answers::encode_answers;
-use super::{Answer, CANCEL, Channel, ForwardError, Forwards, Head, Outcome, Unsent, WAITING};
+use super::{Answer, Channel, ForwardError, Forwards, Head, Outcome, Unsent, WAITING};
 use crate::dispatch::blocking::park::Parked;
 use crate::dispatch::blocking::{Attempt, attempt, unpark};
 use crate::dispatch::caller::CALLER_BYTES;
-use crate::dispatch::{Batch, Caller};
+use crate::dispatch::{Batch, Caller, Patron};
 use crate::env::random::random;
 use crate::node::Node;
 use crate::store::served::Token;
@@ -41,7 +42,7 @@ impl Forwards {
         request: &Bytes,
     ) -> WaitingCall {
         let Some(channel) = self.channel(target) else { return WaitingCall { sent: None, receiver: None } };
-        let id = channel.ids.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        let id = channel.ids.fetch_add(1, Ordering::Relaxed);
         let mut head = Head::from_slice(&id.to_be_bytes());
         head.extend_from_slice(&caller);
         head.extend_from_slice(&token.client.to_be_bytes());
@@ -68,16 +69,9 @@ impl WaitingCall {
 
     /// Asks for an end of the waiting: the answer comes at once, whatever it is.
     pub fn cancel(&mut self) {
-        let Some((channel, id)) = self.sent.take() else { return };
-        let head = Head::from_slice(&id.to_be_bytes());
-        let frame = Unsent { id, kind: CANCEL, head, requests: Rope::new() };
-        let mut state = channel.state();
-        if !state.is_closed {
-            state.unsent_bytes += frame.len();
-            state.unsent.push_back(frame);
+        if let Some((channel, id)) = self.sent.take() {
+            channel.cancel(id);
         }
-        drop(state);
-        channel.appended.notify_one();
     }
 }
 
@@ -103,6 +97,9 @@ pub(super) struct Parkings {
     places: Arc<Mutex<Places>>,
     /// Cancelled before they came: a long request comes in pieces, between which others pass.
     early: Mutex<VecDeque<u64>>,
+    /// Batches up to this number are not run when their turn comes; of older ones that are still waited for, their sender
+    /// hears that, and sends them again.
+    given_up: Arc<AtomicU64>,
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -117,7 +114,13 @@ impl Parkings {
             replies: replies.clone(),
             places: Arc::default(),
             early: Mutex::default(),
+            given_up: Arc::default(),
         }
+    }
+
+    /// Who waits for the batch with this number.
+    pub fn patron(&self, id: u64) -> Patron {
+        Patron { id, given_up: Arc::clone(&self.given_up) }
     }
 
     /// Runs a request, or lets it wait.
@@ -191,6 +194,7 @@ impl Parkings {
         if let Some((partition, era, ticket)) = place {
             unpark(&self.node, partition, era, ticket);
         } else {
+            self.given_up.fetch_max(id, Ordering::SeqCst);
             // Or it has just been answered, and this one falls out some time.
             let mut early = lock(&self.early);
             early.truncate(EARLY_MAX - 1);
@@ -202,6 +206,7 @@ impl Parkings {
 
 impl Drop for Parkings {
     fn drop(&mut self) {
+        self.given_up.store(u64::MAX, Ordering::SeqCst);
         // Not taken out: they are handed back, not cancelled.
         let places: Vec<_> = lock(&self.places).values().copied().collect();
         for (partition, era, ticket) in places {
