@@ -3,7 +3,7 @@
 //! For: knowing by its arguments and the size of its keys that a command would hold its thread for over a millisecond.
 //! Not here: running it on another (`dispatch::turn`), answers that are written without the lock (`later`).
 //!
-//! A command that is wrongly taken for lengthy loses some ten microseconds, and ends its pipeline's batch. So those that
+//! A command that is wrongly taken for lengthy waits for another thread, and ends its pipeline's batch. So those that
 //! mostly do little with a large value (`LPOS`, `LREM`, `GEOSEARCH`) are not, though they can take long.
 
 use korum_protocol::command::{CommandId, CommandSpec, key_positions};

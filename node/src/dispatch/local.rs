@@ -107,7 +107,7 @@ impl Batch {
         };
         let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
         let names = Names::of(&keyspace.databases, caller);
-        if (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() && !self.skips_line {
+        if !self.skips_line && (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() {
             self.stand_in_line(Wanted { partition: id, lengthy: Some(command) });
             return false;
         }

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use super::Layout;
 use korum_protocol::command::CommandId;
 use korum_protocol::resp::Args;
 
+use super::Layout;
 use super::bounds::{Bounds, By};
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
