@@ -453,13 +453,15 @@ impl Node {
     }
 
     /// A replica told how far its copy has come.
-    pub fn compared(&self, link: &Arc<Link>, answer: Compared) {
-        let id = answer.partition;
-        if usize::from(id) >= self.store.len() {
-            return;
+    pub fn compared(self: &Arc<Self>, link: &Arc<Link>, answer: Compared) {
+        if usize::from(answer.partition) < self.store.len() {
+            let (node, link) = (Arc::clone(self), Arc::clone(link));
+            self.store.change(answer.partition, move |partition| node.catch_up(partition, &link, answer));
         }
-        let mut guard = self.store.lock(id);
-        let Partition { role, keyspace, history, .. } = &mut *guard;
+    }
+
+    fn catch_up(&self, partition: &mut Partition, link: &Arc<Link>, answer: Compared) {
+        let (id, Partition { role, keyspace, history, .. }) = (answer.partition, partition);
         let Some(primary) = role.primary_mut().filter(|primary| primary.era == answer.era) else { return };
         if primary.compared(link.peer, link, answer)
             && let Some(sent) =

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 
-use korum_protocol::resp::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::{Parsed, RequestParser};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 
@@ -41,7 +41,7 @@ pub fn serve(port: u16) -> std::io::Result<()> {
                         Token(next),
                         Interest::READABLE | Interest::WRITABLE,
                     )?;
-                    let parser = RequestParser::new(RequestLimits::unlimited());
+                    let parser = RequestParser::unlimited();
                     clients.insert(
                         next,
                         Client { stream, parser, input: Vec::new(), filled: 0, out: Vec::new() },

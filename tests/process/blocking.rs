@@ -212,6 +212,23 @@ fn wait_served_elsewhere(cluster: &Cluster, key: &str) {
 }
 
 #[test]
+fn whose_time_ends_while_nobody_serves_its_key_is_not_told_that_there_is_nothing() {
+    // For the moment of a failover, and for good.
+    for (keys, killed) in [("elsewhere queue", 1), ("elsewhere queue", 2), ("queue", 2)] {
+        let mut cluster = Cluster::start_with(3, &["--request-timeout", "500ms"]);
+        let primary = cluster.primary_of("queue");
+        let mut client = cluster.client((primary + 2) % 3);
+        assert_eq!(client.call("RPUSH queue a b c").expect("RPUSH").integer(), Some(3));
+        (0..killed).rev().for_each(|number| cluster.kill((primary + number) % 3));
+        for _ in 0..3 {
+            let reply = client.call(&format!("BLPOP {keys} 0.001")).expect("an answer");
+            let is_refused = ["UNKNOWN", "CLUSTERDOWN"].iter().any(|word| reply.text().starts_with(word));
+            assert!(is_refused || reply.items().len() == 2, "{keys}, {killed} killed: {reply:?}");
+        }
+    }
+}
+
+#[test]
 fn those_who_wait_long_are_served_by_the_next_primary() {
     let _alone = alone();
     let mut cluster = Cluster::start(3);

@@ -9,6 +9,8 @@ use korum_tests::harness::resp::{Connection, Reply, encode};
 use korum_tests::harness::wait::Ends;
 use korum_tests::harness::{alone, wait};
 
+const SORT: &str = "SORT {big}set ALPHA LIMIT 0 1";
+
 /// Three nodes of one worker each, with a set `{big}set` of so many members; which of them is its primary, and another.
 fn with_set(members: usize, request_timeout: &str) -> (Cluster, usize, usize) {
     let cluster = Cluster::start_with(3, &["--threads", "1", "--request-timeout", request_timeout]);
@@ -29,6 +31,10 @@ fn patient(cluster: &Cluster, node: usize) -> Connection {
 
 fn words(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(Vec::from).collect()
+}
+
+fn request(line: &str) -> Vec<u8> {
+    encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
 }
 
 #[test]
@@ -64,6 +70,79 @@ fn other_partitions_are_served_meanwhile_though_somebody_asks_for_its_own() {
         });
         assert!(behind > took / 3, "its own partition waited {behind:?} of {took:?}");
         assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
+    }
+}
+
+/// Has a transaction begin that sorts the set for about so long; its connection, and how many commands it has.
+fn sort_for(cluster: &Cluster, node: usize, time: Duration) -> (Connection, usize) {
+    let (mut client, began) = (patient(cluster, node), Instant::now());
+    client.call(SORT).expect("SORT");
+    let count = time.div_duration_f64(began.elapsed()) as usize + 1;
+    let queued: Vec<_> = ["MULTI"].into_iter().chain(vec![SORT; count]).map(words).collect();
+    client.pipeline(&queued).expect("they are queued");
+    client.send(&request("EXEC")).expect("EXEC");
+    wait::until("it has begun", time, || {
+        let mut probe = cluster.client(node);
+        probe.patience(Duration::from_millis(300)).expect("a deadline");
+        probe.call("EXISTS {big}set").map_or(Ok(()), |reply| Err(format!("{reply:?}")))
+    });
+    (client, count)
+}
+
+#[test]
+fn nothing_else_that_needs_its_partition_holds_up_a_worker_or_a_failover() {
+    const TIME: Duration = Duration::from_secs(12);
+    let _alone = alone();
+    let (mut cluster, primary, other) = with_set(100_000, "60s");
+    let (gone, keys) = (3 - primary - other, || (0..).map(|number| format!("near:{number}")));
+    let near = keys().find(|key| cluster.primary_of(key) == primary).expect("it has many partitions");
+    let orphans: Vec<_> = keys().filter(|key| cluster.primary_of(key) == gone).take(20).collect();
+    let mut waiter = patient(&cluster, primary);
+    waiter.send(&request("BLPOP {big}queue 2")).expect("BLPOP");
+    let (mut sorter, count) = sort_for(&cluster, primary, TIME);
+    let began = Instant::now();
+    let askers = [(primary, "INFO"), (primary, "BLPOP {big}queue 0.01"), (other, "BLPOP {big}queue 0.01")];
+    let askers = askers.map(|(node, line)| {
+        let mut asker = patient(&cluster, node);
+        asker.send(&request(line)).expect("it is sent");
+        asker
+    });
+    for line in ["MEMORY STATS", "KORUM LOAD", "INFO memory", "KORUM METRICS", &format!("EXISTS {near}")] {
+        let reply = patient(&cluster, primary).call(line).expect("an answer");
+        assert_eq!(reply.error(), None, "{line}");
+    }
+    cluster.kill(gone);
+    for (key, node) in orphans.iter().zip([primary, other].into_iter().cycle()) {
+        wait::until("another node serves", TIME, || {
+            let reply = patient(&cluster, node).call(&format!("SET {key} v")).expect("an answer");
+            reply.error().map_or(Ok(()), |text| Err(text.to_owned()))
+        });
+    }
+    let served = began.elapsed();
+    assert_eq!(sorter.reply().expect("EXEC").items().len(), count);
+    assert!(served < began.elapsed() / 2, "others were served after {served:?} of {:?}", began.elapsed());
+    for mut asker in askers.into_iter().chain([waiter]) {
+        assert_eq!(asker.reply().expect("an answer").error(), None);
+    }
+    // Its partition has followed the map.
+    assert!(patient(&cluster, other).call("SET {big}after v").expect("SET").is_ok());
+}
+
+#[test]
+fn a_transaction_whose_client_is_killed_keeps_its_turn_to_its_end() {
+    let (cluster, primary, _) = with_set(100_000, "20s");
+    let mut killer = patient(&cluster, primary);
+    for _ in 0..3 {
+        let (mut killed, mut behind) = (patient(&cluster, primary), patient(&cluster, primary));
+        let id = killed.call("CLIENT ID").expect("CLIENT").text();
+        // With a command that has no key, it runs where its connection can be dropped.
+        killed.pipeline(&["MULTI", SORT, SORT, SORT, "PING"].map(words)).expect("they are queued");
+        killed.send(&request("EXEC")).expect("EXEC");
+        killer.call("PING").expect("PING");
+        behind.send(&request(SORT)).expect("SORT");
+        killer.call("PING").expect("PING");
+        assert_eq!(killer.call(&format!("CLIENT KILL ID {id}")).expect("CLIENT").integer(), Some(1));
+        assert_eq!(behind.reply().expect("SORT").items().len(), 1);
     }
 }
 
@@ -123,9 +202,7 @@ fn the_slow_log_has_it_with_the_time_that_it_took() {
     assert!(client.call("CONFIG SET slowlog-log-slower-than 2000").expect("CONFIG").is_ok());
     for node in [primary, other] {
         assert!(client.call("SLOWLOG RESET").expect("SLOWLOG").is_ok());
-        assert!(
-            patient(&cluster, node).call("SORT {big}set ALPHA LIMIT 0 1").expect("SORT").error().is_none()
-        );
+        assert!(patient(&cluster, node).call(SORT).expect("SORT").error().is_none());
         let log = client.call("SLOWLOG GET").expect("SLOWLOG");
         let sorts = log.items().iter().filter(|entry| entry.items()[3].items()[0].text() == "SORT");
         assert_eq!(sorts.count(), 1, "{log:?}");
@@ -142,7 +219,7 @@ fn a_command_that_may_wait_looks_at_its_key_however_short_its_time_is() {
             let (mut sorter, is_over) = (patient(&cluster, primary), &is_over);
             scope.spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {
-                    sorter.call("SORT {big}set ALPHA LIMIT 0 1").expect("SORT");
+                    sorter.call(SORT).expect("SORT");
                 }
             });
             for _ in 0..10 {
@@ -155,20 +232,37 @@ fn a_command_that_may_wait_looks_at_its_key_however_short_its_time_is() {
 }
 
 #[test]
+fn whose_time_to_wait_ends_in_the_line_takes_nobody_else_out_of_it() {
+    let _alone = alone();
+    let (cluster, primary, other) = with_set(100_000, "60s");
+    let _sorter = sort_for(&cluster, primary, Duration::from_secs(4));
+    let send_until = |line: &str, shown: &str| {
+        let mut client = patient(&cluster, other);
+        client.send(&request(line)).expect("it is sent");
+        wait::until("it is forwarded", Duration::from_secs(10), || {
+            let told = cluster.client(other).call("INFO korum clients").expect("INFO").text();
+            if told.contains(shown) { Ok(()) } else { Err(told) }
+        });
+        client
+    };
+    let _writer = send_until("INCR {big}count", "commands_forwarded:1\r");
+    let _waiter = send_until("BLPOP {big}queue 0.5", "blocked_clients:1\r");
+    assert_eq!(patient(&cluster, other).call("GET {big}count").expect("GET").text(), "1");
+}
+
+#[test]
 fn what_was_given_up_in_the_line_does_not_come_behind_the_next_command() {
     let _alone = alone();
     let (cluster, primary, other) = with_set(100_000, "500ms");
-    let sort = "SORT {big}set ALPHA LIMIT 0 1";
     let (mut client, began) = (patient(&cluster, primary), Instant::now());
-    client.call(sort).expect("SORT");
+    client.call(SORT).expect("SORT");
     let count = Duration::from_secs(3).div_duration_f64(began.elapsed()) as usize + 2;
     let mut line: Vec<_> = (0..count).map(|_| patient(&cluster, primary)).collect();
-    let request = encode(&sort.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-    line.iter_mut().for_each(|sorter| sorter.send(&request).expect("SORT"));
+    line.iter_mut().for_each(|sorter| sorter.send(&request(SORT)).expect("SORT"));
     line[0].reply().expect("SORT");
-    let late = patient(&cluster, other).call(&format!("{sort} STORE {{big}}late")).expect("an answer");
+    let late = patient(&cluster, other).call(&format!("{SORT} STORE {{big}}late")).expect("an answer");
     assert!(late.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{late:?}");
     // Behind it in the line.
-    client.call(sort).expect("SORT");
+    client.call(SORT).expect("SORT");
     assert_eq!(client.call("EXISTS {big}late").expect("EXISTS").integer(), Some(0));
 }

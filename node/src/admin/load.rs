@@ -8,6 +8,7 @@ use korum_protocol::map::PartitionId;
 use super::json::{Object, list};
 use super::stats::Counter;
 use crate::node::Node;
+use crate::store::partition::Measures;
 
 /// How large a partition is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,13 +47,11 @@ impl Load {
     #[must_use]
     pub fn of(node: &Node) -> Self {
         let (view, mut sizes) = (node.view(), Vec::new());
-        node.store().for_each(|partition, held| {
-            let keys = held.keyspace.visible_len();
+        for (partition, Measures { keys, entry_bytes, sequence, .. }) in node.store().measures() {
             if keys > 0 && view.row(partition).primary == Some(node.id()) {
-                let (bytes, changes) = (held.keyspace.entry_bytes(), held.history.sequence());
-                sizes.push(Size { partition, keys, bytes, changes });
+                sizes.push(Size { partition, keys, bytes: entry_bytes, changes: sequence });
             }
-        });
+        }
         let totals = node.stats.totals();
         Self {
             used_bytes: node.used_memory(),

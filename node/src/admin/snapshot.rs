@@ -43,7 +43,7 @@ pub fn state(node: &Node, view: &View) -> NodeState {
         state.lag_effects = state.lag_effects.max(link.unacknowledged());
     }
     for (id, _) in view.exceptions().filter(|(_, row)| row.primary == Some(node.id())) {
-        let partition = node.store().lock(id);
+        let Some(partition) = node.store().lock_unless_occupied(id) else { continue };
         let copies = partition.as_primary().map(|primary| &primary.copies[..]).unwrap_or_default();
         state.streaming += copies.iter().filter(|copy| copy.is_catching_up()).count();
     }
@@ -73,10 +73,10 @@ pub fn memory(node: &Node) -> MemoryFigures {
     let process = process::figures();
     let (resident, resident_peak) = (process.resident_bytes, process.resident_peak_bytes);
     let mut figures = MemoryFigures { resident, resident_peak, ..MemoryFigures::default() };
-    node.store().for_each(|_, partition| {
-        figures.data += partition.keyspace.memory_bytes() as u64;
-        figures.keys += partition.keyspace.visible_len() as u64;
-    });
+    for (_, measures) in node.store().measures() {
+        figures.data += measures.data_bytes as u64;
+        figures.keys += measures.keys as u64;
+    }
     figures
 }
 
@@ -93,11 +93,11 @@ pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>) -> InfoSnaps
     let functions = node.scripts.functions.latest();
     let view = node.view();
     let (mut data_bytes, mut backlog_bytes, mut served) = (0, 0, 0);
-    node.store().for_each(|_, partition| {
-        data_bytes += partition.keyspace.memory_bytes() as u64;
-        backlog_bytes += partition.history.memory_bytes() as u64;
-        served += partition.keyspace.served.len();
-    });
+    for (_, measures) in node.store().measures() {
+        data_bytes += measures.data_bytes as u64;
+        backlog_bytes += measures.backlog_bytes as u64;
+        served += measures.served;
+    }
     let (map, config) = (&view.map, node.config());
     let (network, tls) = (&config.network, &config.tls);
     let either = |plain: u16, with_tls: u16| if plain == 0 { with_tls } else { plain };

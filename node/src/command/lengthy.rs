@@ -6,11 +6,12 @@
 //! A command that is wrongly taken for lengthy waits for another thread, and ends its pipeline's batch. So those that
 //! mostly do little with a large value (`LPOS`, `LREM`, `GEOSEARCH`) are not, though they can take long.
 
-use korum_protocol::command::{CommandId, CommandSpec, key_positions};
+use korum_protocol::command::{CommandId, CommandSpec, key_positions, resolve};
 use korum_protocol::resp::Args;
 
 use super::Names;
 use super::sorted_set::range::removed_by;
+use super::unit::Unit;
 use crate::store::{Keyspace, StringRef, ValueRef, integer};
 
 /// Items that take a millisecond or two to be added, removed or sorted.
@@ -41,6 +42,8 @@ enum Cost {
     Range,
     /// A hash whose fields have deadlines, which cannot be shared.
     Fields,
+    /// What its commands' time grows with, and how many they are.
+    Unit,
 }
 
 impl Cost {
@@ -58,6 +61,7 @@ impl Cost {
             SPop | ZPopMin | ZPopMax => Self::Pop,
             ZRemRangeByRank | ZRemRangeByScore | ZRemRangeByLex => Self::Range,
             HGetAll | HKeys | HVals => Self::Fields,
+            KorumExec | KorumExecRo => Self::Unit,
             _ => return None,
         })
     }
@@ -117,7 +121,32 @@ impl Prospect<'_> {
             Cost::Fields => first(
                 &|value| matches!(value, ValueRef::Hash(hash) if hash.total() >= ITEMS_MIN && hash.deadlines().is_some()),
             ),
+            Cost::Unit => Unit::read(*args).is_some_and(|unit| self.is_much_in(unit)),
         }
+    }
+
+    /// Each command is judged by the keys as they are before the first. Scripts need the interpreter of a worker.
+    fn is_much_in(&self, unit: Unit<'_>) -> bool {
+        use CommandId::*;
+        let (mut is_much, mut names) = (self.args.len() >= ITEMS_MIN, self.names.with(self.names.database()));
+        for args in unit.commands() {
+            let Ok(spec) = resolve(&args) else { continue };
+            let cost = match spec.id {
+                Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => return false,
+                KorumEval | KorumEvalRo | KorumFCall | KorumFCallRo => return false,
+                Select => {
+                    names = names.select(&args[1]).map_or(names.with(names.database()), |it| names.with(it));
+                    None
+                }
+                KorumExec | KorumExecRo => None,
+                // Alone, their answers are written later.
+                HGetAll | HKeys | HVals | SMembers | SInter | SUnion | SDiff | Dump => Some(Cost::Values),
+                id => Cost::of(id),
+            };
+            let prospect = Prospect { spec, args: &args, names: &names, ..*self };
+            is_much = is_much || cost.is_some_and(|cost| prospect.is_much(cost));
+        }
+        is_much
     }
 
     /// The value of the key at an argument, expired or not, unless all of the partition's are small.
@@ -169,10 +198,11 @@ impl std::iter::Sum for Size {
 
 #[cfg(test)]
 mod tests {
-    use korum_protocol::command::resolve;
+    use korum_protocol::resp::request::RequestParser;
 
     use super::*;
     use crate::command::testing::Bench;
+    use crate::command::unit::UnitWriter;
 
     fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
         let start = |word: &str| word.as_ptr().addr() - line.as_ptr().addr();
@@ -224,5 +254,30 @@ mod tests {
             assert!(!is_lengthy(&bench, quick, true), "{quick}");
         }
         assert!(!is_lengthy(&bench, "rename h other", false), "without copies only a name changes");
+    }
+
+    #[test]
+    fn a_transaction_is_lengthy_by_any_of_its_commands_unless_it_has_a_script() {
+        let mut bench = Bench::new();
+        bench.database = 3;
+        bench.words(&(0..ITEMS_MIN).fold("sadd s".to_owned(), |line, item| format!("{line} m{item}")));
+        let is_lengthy = |lines: &[&str]| {
+            let mut unit = UnitWriter::default();
+            for line in lines {
+                unit.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+            }
+            let (request, mut parser) = (unit.finish(0, &[], false), RequestParser::unlimited());
+            let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
+            let names = &Names::new(&keyspace.databases, 0, false);
+            Prospect { spec: resolve(args).unwrap(), args, names, keyspace, is_followed: true }.is_lengthy()
+        };
+        assert!(
+            is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"])
+        );
+        assert!(is_lengthy(&["incr n"; ITEMS_MIN]));
+        assert!(
+            !is_lengthy(&["select 3", "scard s", "incr n"]) && !is_lengthy(&["select none", "sort s alpha"])
+        );
+        assert!(!is_lengthy(&["select 3", "sort s alpha", "eval return 0"]));
     }
 }

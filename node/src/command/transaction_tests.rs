@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use korum_protocol::command::CommandId;
 use korum_protocol::id::{Epoch, Position};
-use korum_protocol::resp::request::{RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 use proptest::prelude::*;
@@ -38,7 +38,7 @@ impl Room {
     }
 
     fn run(&mut self, id: CommandId, request: &[u8]) -> String {
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
+        let mut parser = RequestParser::unlimited();
         parser.parse(request).expect("a request");
         let args: Args<'_> = parser.args(request);
         let (mut out, mut effects) = (Rope::new(), Effects::new(true));

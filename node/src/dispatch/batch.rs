@@ -36,6 +36,7 @@ use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::replication::primary::Waits;
+use crate::store::line::Turn;
 use crate::store::partition::Role;
 use crate::store::{Keyspace, Source};
 
@@ -66,8 +67,8 @@ pub struct Batch {
     pub(super) later: Vec<(usize, Later)>,
     /// The first command that stands in line.
     pub(super) wanted: Option<Wanted>,
-    /// What is run next waits at its partition's lock, and runs on this thread however long it takes.
-    pub(super) skips_line: bool,
+    /// At the partition of what is run next, on a thread on which that may take long.
+    pub(super) turn: Option<Turn>,
     /// Of a forwarded batch that stands in line.
     pub(super) patron: Option<Patron>,
     /// Commands that were put off and are not counted yet, and how long they took.
@@ -116,7 +117,7 @@ impl Batch {
             effects: Effects::default(),
             later: Vec::new(),
             wanted: None,
-            skips_line: false,
+            turn: None,
             patron: None,
             late: Vec::new(),
             short: 0,
@@ -136,6 +137,11 @@ impl Batch {
 
     /// The same at `now`, a moment at which the caller has just looked at the clock.
     pub fn begin_at(&mut self, node: &Node, now: Tick) {
+        self.clear();
+        self.look_at_clock(node, now);
+    }
+
+    fn clear(&mut self) {
         self.out.clear();
         self.commands.clear();
         self.tasks.clear();
@@ -151,7 +157,6 @@ impl Batch {
         self.has_async = false;
         self.is_overdue = false;
         self.executed_by = None;
-        self.look_at_clock(node, now);
     }
 
     /// Reads wall clock and lease anew, at `now`.
@@ -159,6 +164,14 @@ impl Batch {
         self.means.now_ms = node.clock().wall_ms();
         self.run = node.leased_run_at(now).filter(|_| !node.is_leaving());
         self.effects.notices.want(node.live.notify_classes());
+    }
+
+    /// Forgets the last batch, which may be the last for hours: room for more than so many bytes of replies is freed.
+    pub fn put_away(&mut self, kept_bytes: usize) {
+        self.clear();
+        if self.out.capacity() + self.scratch.capacity() > kept_bytes {
+            self.give_back_buffers();
+        }
     }
 
     /// Frees what a large batch has left, before a connection falls silent.
@@ -388,7 +401,7 @@ impl Batch {
         if !caller.reads_copies || self.run.is_none() || !spec.flags.contains(Flags::READONLY) {
             return false;
         }
-        let mut partition = node.store().lock(id);
+        let Some(mut partition) = node.store().lock_unless_occupied(id) else { return false };
         if !matches!(partition.role, Role::Replica { .. }) {
             return false;
         }

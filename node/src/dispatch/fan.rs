@@ -12,7 +12,7 @@ use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::reply::decimal;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use smallvec::SmallVec;
 
 use super::assemble;
@@ -37,11 +37,8 @@ pub(super) fn submit(
     request: Bytes,
     caller: Caller,
 ) {
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
-    let Ok(Parsed::Request { .. }) = parser.parse(&request) else {
-        unreachable!("a request that was just encoded")
-    };
-    let args = parser.args(&request);
+    let mut parser = RequestParser::unlimited();
+    let args = parser.whole(&request).expect("a request that was just encoded");
     let spec = resolve(&args).expect("what nodes tell each other is in the table");
     let is_here = view.row(partition).primary == Some(node.id());
     batch.scratch.clear();

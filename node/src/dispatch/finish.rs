@@ -13,7 +13,7 @@ use korum_protocol::command::{Flags, key_positions};
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 
 use super::batch::Batch;
@@ -116,7 +116,7 @@ impl Batch {
         }
     }
 
-    fn has_pending(&self) -> bool {
+    pub(super) fn has_pending(&self) -> bool {
         self.tasks.iter().any(|task| task.state == TaskState::Pending)
     }
 
@@ -159,7 +159,7 @@ impl Batch {
     /// Runs pending tasks that this node may run by now, in order.
     pub(super) fn run_pending(&mut self, node: &Node, input: &[u8]) {
         self.begin_again(node);
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
+        let mut parser = RequestParser::unlimited();
         let view = node.view();
         for at in 0..self.tasks.len() {
             let task = &self.tasks[at];
@@ -193,10 +193,7 @@ impl Batch {
                             &input[self.commands[command].request.clone()]
                         }
                     };
-                    if !matches!(parser.parse(bytes), Ok(Parsed::Request { .. })) {
-                        unreachable!("a task's request was parsed or encoded before");
-                    }
-                    parser.args(bytes)
+                    parser.whole(bytes).expect("a task's request was parsed or encoded before")
                 }
             };
             if let Some(primary) = primary.filter(|&primary| primary != node.id()) {

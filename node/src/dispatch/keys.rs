@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use korum_protocol::command::resolve;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter, encode_request, reply_length};
 
 use super::assemble::array;
@@ -70,14 +70,11 @@ async fn step(
 ) -> Bytes {
     let mut request = BytesMut::new();
     encode_request(&[b"SCAN", cursor, b"MATCH", pattern, b"COUNT", STEP_KEYS.as_bytes()], &mut request);
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
-    let Ok(Parsed::Request { .. }) = parser.parse(&request) else {
-        unreachable!("a request that was just encoded")
-    };
+    let mut parser = RequestParser::unlimited();
+    let args = parser.whole(&request).expect("a request that was just encoded");
     let mut batch = Batch::new(random());
     batch.begin(node);
     batch.open(0..request.len(), caller);
-    let args = parser.args(&request);
     let spec = resolve(&args).expect("SCAN is in the table");
     everywhere::run(&mut batch, node, &node.view(), spec, &args, caller);
     reply_of(node, &mut batch, &request, asker).await.into_bytes()

@@ -24,6 +24,18 @@ use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
 use crate::store::limit::Room;
 use crate::store::partition::Role;
+use crate::store::partitions::Held;
+
+/// A command of the batch, the partition that it is to run on, and where its reply goes.
+struct Visit<'a> {
+    command: usize,
+    id: PartitionId,
+    spec: &'static CommandSpec,
+    args: &'a Args<'a>,
+    caller: Caller,
+    into: Into,
+    may_take_long: bool,
+}
 
 impl Batch {
     /// Runs a command on a partition of this node, for the command opened last; false, with nothing
@@ -57,7 +69,6 @@ impl Batch {
             self.block(id);
             return false;
         }
-        let is_write = spec.flags.contains(Flags::WRITE);
         match self.room_for(node, id, spec, args) {
             Room::Enough => self.means.is_full = false,
             Room::Later => {
@@ -75,18 +86,37 @@ impl Batch {
             // What it runs is asked, command by command.
             Room::None(_) => self.means.is_full = true,
         }
-        let store = node.store();
-        let guard = if self.skips_line { Some(store.lock(id)) } else { store.lock_unless_occupied(id) };
-        let Some(mut guard) = guard else {
-            self.stand_in_line(Wanted { partition: id, lengthy: None });
-            return false;
+        let visit = Visit { command, id, spec, args, caller, into, may_take_long: self.turn.is_some() };
+        let has_run = if let Some(turn) = self.turn.take() {
+            node.store().hold_for_long(turn, |held| self.execute_held(node, held, &visit))
+        } else if let Some(mut held) = node.store().lock_unless_occupied(id) {
+            self.execute_held(node, &mut held, &visit)
+        } else {
+            self.wanted.get_or_insert(Wanted { partition: id, lengthy: None });
+            false
         };
-        // Under the lock: what its client says next may be here already.
-        if self.patron.as_ref().is_some_and(Patron::has_given_up) {
+        if !has_run {
             self.block(id);
             return false;
         }
-        let partition = &mut *guard;
+        if self.is_sampled() {
+            notable::note_keys(node, spec, args, caller.database);
+        }
+        if self.effects.has_garbage() {
+            node.discard(self.effects.take_garbage());
+        }
+        true
+    }
+
+    /// What is done under the lock.
+    fn execute_held(&mut self, node: &Node, guard: &mut Held<'_>, visit: &Visit<'_>) -> bool {
+        let &Visit { command, id, spec, args, caller, into, may_take_long } = visit;
+        let is_write = spec.flags.contains(Flags::WRITE);
+        // Under the lock: what its client says next may be here already.
+        if self.patron.as_ref().is_some_and(Patron::has_given_up) {
+            return false;
+        }
+        let partition = &mut **guard;
         let admitted = match &mut partition.role {
             Role::Primary(primary) if primary.admits(true) == Admission::Ready => Some((primary, false)),
             // While a copy is away nothing may change: what has expired stays hidden only where all remove it, so
@@ -101,14 +131,12 @@ impl Batch {
             if let Some(primary) = guard.as_primary_mut() {
                 primary.hold_up_unless(|link| !link.is_full(Lane::Small));
             }
-            drop(guard);
-            self.block(id);
             return false;
         };
         let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
         let names = Names::of(&keyspace.databases, caller);
-        if !self.skips_line && (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() {
-            self.stand_in_line(Wanted { partition: id, lengthy: Some(command) });
+        if !may_take_long && (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() {
+            self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command) });
             return false;
         }
         let parking = self.parking.take();
@@ -168,13 +196,6 @@ impl Batch {
         if !has_effects && !is_command_write {
             guard.spare_the_count();
         }
-        drop(guard);
-        if self.is_sampled() {
-            notable::note_keys(node, spec, args, caller.database);
-        }
-        if self.effects.has_garbage() {
-            node.discard(self.effects.take_garbage());
-        }
         true
     }
 
@@ -222,12 +243,6 @@ impl Batch {
         }
         let here = node.room(args.bytes());
         if here == Room::Enough { node.room_on_copies(id, args.bytes()) } else { here }
-    }
-
-    #[cold]
-    fn stand_in_line(&mut self, wanted: Wanted) {
-        self.block(wanted.partition);
-        self.wanted.get_or_insert(wanted);
     }
 
     fn block(&mut self, id: PartitionId) {

@@ -413,7 +413,7 @@ pub(super) async fn ask(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+    use korum_protocol::resp::request::{Parsed, RequestParser};
 
     use super::*;
 
@@ -439,7 +439,7 @@ mod tests {
             let (body, count) = frame(&published[first..]);
             assert!(count == 1 || body.len() + REQUEST_HEADER_BYTES <= FRAME_BYTES);
             let bytes = body.into_bytes();
-            let mut parser = RequestParser::new(RequestLimits::unlimited());
+            let mut parser = RequestParser::unlimited();
             let mut at = 0;
             for it in &published[first..first + count] {
                 let Ok(Parsed::Request { consumed }) = parser.parse(&bytes[at..]) else {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use korum_protocol::command::{Flags, resolve};
 use korum_protocol::map::PartitionId;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
 use super::batch::Batch;
@@ -39,11 +39,8 @@ impl Batch {
                 }
                 continue;
             }
-            let mut parser = RequestParser::new(RequestLimits::unlimited());
-            if !matches!(parser.parse(&input[range.clone()]), Ok(Parsed::Request { .. })) {
-                continue;
-            }
-            let args = parser.args(&input[range.clone()]);
+            let mut parser = RequestParser::unlimited();
+            let Some(args) = parser.whole(&input[range.clone()]) else { continue };
             let Ok(spec) = resolve(&args) else { continue };
             let mut batch = Batch::new(random());
             while node.clock().now() < deadline {

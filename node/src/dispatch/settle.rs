@@ -60,7 +60,7 @@ impl Batch {
                 return;
             }
             let mut waits = Waits::default();
-            let settlement = match &node.store().lock(operation.partition).role {
+            let settlement = match &node.store().lock_in_turn(operation.partition).await.role {
                 Role::Primary(primary) if primary.era == operation.position.era => {
                     Some(primary.settlement(&mut waits))
                 }
@@ -89,7 +89,7 @@ impl Batch {
     }
 
     /// To be called without a pause after operations were executed: was the lease still valid then?
-    pub(super) fn confirm(&mut self, node: &Node) {
+    pub fn confirm(&mut self, node: &Node) {
         self.is_confirmed |= self.is_leased(node);
     }
 

@@ -136,7 +136,7 @@ impl Slices {
 #[cfg(test)]
 mod tests {
     use korum_protocol::command::lookup;
-    use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+    use korum_protocol::resp::request::{Parsed, RequestParser};
 
     use super::*;
     use crate::command::test_maps;
@@ -156,13 +156,13 @@ mod tests {
             std::iter::once(name.to_owned()).chain((0..keys).map(|number| format!("key:{number}"))).collect();
         let mut request = BytesMut::new();
         korum_protocol::resp::encode_request(&words, &mut request);
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
+        let mut parser = RequestParser::unlimited();
         parser.parse(&request).unwrap();
         let args = parser.args(&request);
         let mut slices = Slices::of(spec, &args, caller(Port::Client), &test_maps::single(64))?;
         let (mut reply, mut out, mut number, mut seen) = (Rope::new(), Rope::new(), 0, Vec::new());
         while let Some(slice) = slices.next(&args).await {
-            let mut parser = RequestParser::new(RequestLimits::unlimited());
+            let mut parser = RequestParser::unlimited();
             assert_eq!(parser.parse(&slice), Ok(Parsed::Request { consumed: slice.len() }));
             let args = parser.args(&slice);
             assert_eq!(&args[0], name.as_bytes());

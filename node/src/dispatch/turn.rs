@@ -2,13 +2,13 @@
 //!
 //! For: a worker that goes on serving all other partitions. A command that is lengthy, or finds its partition occupied by
 //! one, is left as a task and ends its batch; here it gets its turn, behind those who stood in line before.
-//! Not here: which commands are lengthy (`command::lengthy`), the line itself (`Store::occupy`), running (`local`).
+//! Not here: which commands are lengthy (`command::lengthy`), the line itself (`store::line`), running (`local`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use korum_protocol::map::PartitionId;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
 use super::batch::Batch;
@@ -16,6 +16,7 @@ use super::parts::{Counted, Into, Task, TaskState};
 use crate::env::random::random;
 use crate::executor::blocking;
 use crate::node::Node;
+use crate::store::line::Turn;
 
 /// What a batch stands in line for.
 #[derive(Clone, Copy)]
@@ -41,9 +42,9 @@ impl Patron {
 }
 
 impl Batch {
-    /// Takes all turns that a forwarded batch wants; what is given up meanwhile stays undone.
-    pub async fn take_turns(&mut self, node: &Arc<Node>, input: &[u8], patron: Patron) {
-        self.patron = Some(patron);
+    /// Takes all turns that it wants. Of a forwarded one, what its `patron` gives up meanwhile stays undone.
+    pub async fn take_turns(&mut self, node: &Arc<Node>, input: &[u8], patron: Option<Patron>) {
+        self.patron = patron;
         while self.wants_turn() {
             self.take_turn(node, input).await;
         }
@@ -58,10 +59,10 @@ impl Batch {
     /// Waits for that turn, for as long as those before it take, and runs what stood in line. `input` holds the batch's
     /// requests. It may want another one afterwards.
     ///
-    /// Dropping this leaves an empty batch, and a lengthy command that has begun runs to its end.
+    /// Dropping this leaves an empty batch, and a lengthy command that has begun runs to its end, in its turn.
     pub(super) async fn take_turn(&mut self, node: &Arc<Node>, input: &[u8]) {
         let Some(Wanted { partition, lengthy }) = self.wanted.take() else { return };
-        let _turn = node.store().occupy(partition).await;
+        let turn = node.store().occupy(partition).await;
         let Some(command) = lengthy else { return self.run_pending(node, input) };
         let is_it = |task: &Task| {
             (task.command, task.partition) == (command, partition) && task.state == TaskState::Pending
@@ -72,25 +73,23 @@ impl Batch {
         self.encode_task(task, input, &mut request);
         let (mut batch, node) = (std::mem::replace(self, Self::new(random())), Arc::clone(node));
         let run = blocking(move || {
-            batch.run_lengthy(&node, task, &request.into_bytes());
+            batch.run_lengthy(&node, turn, task, &request.into_bytes());
             batch
         });
         *self = run.await.expect("that thread ends only with this one");
     }
 
     /// Runs a task, on a thread that serves nobody else. If it cannot run now, it stays pending.
-    fn run_lengthy(&mut self, node: &Node, task: usize, request: &[u8]) {
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
-        let Ok(Parsed::Request { .. }) = parser.parse(request) else {
-            unreachable!("a task's request was parsed or encoded before")
-        };
+    fn run_lengthy(&mut self, node: &Node, turn: Turn, task: usize, request: &[u8]) {
+        let mut parser = RequestParser::unlimited();
+        let args = parser.whole(request).expect("a task's request was parsed or encoded before");
         let Task { command, partition, spec, .. } = self.tasks[task];
-        let (args, caller, began) = (parser.args(request), self.commands[command].caller, node.clock().now());
+        let (caller, began) = (self.commands[command].caller, node.clock().now());
         self.begin_again(node);
         self.scratch.clear();
-        self.skips_line = true;
+        self.turn = Some(turn);
         let has_run = self.execute_for(node, command, partition, spec, &args, caller, Into::Scratch);
-        self.skips_line = false;
+        self.turn = None;
         if !has_run {
             return;
         }

@@ -91,9 +91,9 @@ async fn are_settled(node: &Arc<Node>, caller: Caller, partitions: &[PartitionId
     assemble::integer(reply.copied()).is_some()
 }
 
-/// Copies that have everything, as far as this node knows: nothing of another node's partitions.
+/// Copies that have everything, as far as this node knows: nothing of another node's partitions, or of one that is occupied.
 fn acknowledged(node: &Node, id: PartitionId) -> i64 {
-    let partition = node.store().lock(id);
+    let Some(partition) = node.store().lock_unless_occupied(id) else { return 0 };
     let copies = partition.as_primary().map_or(&[][..], |primary| &primary.copies[..]);
     copies.iter().filter(|copy| copy.is_required && copy.is_acknowledged()).count() as i64
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec};
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
@@ -261,11 +261,8 @@ impl Connection {
     }
 
     async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) {
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
-        let Ok(Parsed::Request { .. }) = parser.parse(request) else {
-            unreachable!("a request that was parsed before")
-        };
-        let args = parser.args(request);
+        let mut parser = RequestParser::unlimited();
+        let args = parser.whole(request).expect("a request that was parsed before");
         self.show(spec, &args);
         let (caller, start) =
             (self.session.caller(self.node.config().cluster.consistency), self.output.mark());

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use korum_protocol::command::CommandSpec;
 use korum_protocol::resp::Args;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 use tokio::time::timeout;
 
@@ -66,11 +66,8 @@ impl Connection {
 
     /// Runs a part of a command as a command of its own.
     async fn run_slice(&mut self, spec: &'static CommandSpec, slice: Bytes) {
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
-        let Ok(Parsed::Request { .. }) = parser.parse(&slice) else {
-            unreachable!("a request that was just encoded")
-        };
-        let args = parser.args(&slice);
+        let mut parser = RequestParser::unlimited();
+        let args = parser.whole(&slice).expect("a request that was just encoded");
         let mut source = Source::of(slice.clone());
         source.copy_out(args.ranges().iter().cloned()).await;
         self.run_batch_of_one(spec, &slice, &args, source, false).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use korum_protocol::command::{CommandId, CommandSpec, Flags, resolve};
 use korum_protocol::resp::Args;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use crate::dispatch::Batch;
@@ -59,9 +59,8 @@ pub fn note_late(
     ran: impl Fn(CommandId, Duration),
 ) {
     for (request, took) in batch.written_late() {
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
-        if let Ok(Parsed::Request { .. }) = parser.parse(&input[request.clone()]) {
-            let args = parser.args(&input[request]);
+        let mut parser = RequestParser::unlimited();
+        if let Some(args) = parser.whole(&input[request]) {
             let Ok(spec) = resolve(&args) else { continue };
             ran(spec.id, took);
             note(node, &args, took, || Some(spec), &whose);

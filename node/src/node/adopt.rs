@@ -19,7 +19,7 @@ use crate::store::Databases;
 
 impl Node {
     /// Puts a newer map in force: first every partition takes its role, then requests are routed by it.
-    /// Called by one task only.
+    /// One that is held for long takes it before anybody else gets its lock. Called by one task only.
     pub fn adopt(self: &Arc<Self>, view: &Arc<View>) {
         let old = self.view();
         if view.map.epoch <= old.map.epoch {
@@ -41,17 +41,19 @@ impl Node {
         let are_swapped = old.map.epoch == Epoch(0) || old.map.databases() != view.map.databases();
         let all = 0..self.store.len() as PartitionId;
         if are_swapped {
-            all.clone().for_each(|id| databases::take_over(&mut self.store.lock(id), &rooms));
+            self.store.change_each(move |_, partition| databases::take_over(partition, &rooms));
         }
         // Roles follow from the rows and from who is a member.
         let affected: Vec<PartitionId> =
             if is_membership { all.collect() } else { view.table.rows.changes(&old.table.rows).collect() };
         for &id in &affected {
-            let garbage = transition(&mut self.store.lock(id), id, me, view, has_gap, &self.links);
+            let (node, new) = (Arc::clone(self), Arc::clone(view));
+            self.store.change(id, move |partition| {
+                if let Some(garbage) = transition(partition, id, me, &new, has_gap, &node.links) {
+                    node.discard(garbage);
+                }
+            });
             self.store.note_served(id, view.row(id).primary == Some(self.id));
-            if let Some(garbage) = garbage {
-                self.discard(garbage);
-            }
         }
         self.view.store(Arc::clone(view));
         if !Arc::ptr_eq(&old.users, &view.users) {

@@ -360,7 +360,13 @@ async fn propose(node: &Arc<Node>, membership_epoch: Epoch, tasks: &[Task]) {
     let mut is_settled = true;
     let (mut fresh, mut open) = (Vec::new(), Vec::new());
     for task in tasks {
-        let mut partition = node.store().lock(task.partition);
+        // Nothing is kept frozen while a lengthy command runs: its partition is left for a later batch.
+        let held = if fresh.is_empty() && open.is_empty() {
+            Some(node.store().lock_in_turn(task.partition).await)
+        } else {
+            node.store().lock_unless_occupied(task.partition)
+        };
+        let Some(mut partition) = held else { continue };
         let Some(primary) = partition.as_primary_mut().filter(|primary| primary.era == task.era) else {
             continue;
         };
@@ -405,11 +411,12 @@ async fn propose(node: &Arc<Node>, membership_epoch: Epoch, tasks: &[Task]) {
 
 /// Takes back what was promised for moves that are decided and did not make their targets holders.
 fn withdraw(node: &Arc<Node>, moves: &[Move], membership_epoch: Epoch) {
-    for entry in moves {
-        let mut partition = node.store().lock(entry.partition);
-        if let Some(primary) = partition.as_primary_mut().filter(|primary| primary.era == entry.era) {
-            primary.withdraw(entry.node, membership_epoch);
-        }
+    for &Move { partition, era, node: target, .. } in moves {
+        node.store().change(partition, move |partition| {
+            if let Some(primary) = partition.as_primary_mut().filter(|primary| primary.era == era) {
+                primary.withdraw(target, membership_epoch);
+            }
+        });
     }
     node.notify_changed();
 }

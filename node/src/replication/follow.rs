@@ -32,7 +32,7 @@ use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError};
 use crate::node::Node;
 use crate::store::row::AT_ONCE;
-use crate::store::{Garbage, Source, Store, near};
+use crate::store::{Garbage, Partition, Source, Store, near};
 
 /// How long a replica waits for its map to reach a frame's epoch: several elections.
 const MAP_WAIT: Duration = Duration::from_secs(3);
@@ -275,21 +275,27 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
             view = node.view();
         }
         let row = view.row(message.partition);
-        if input.len() < before.saturating_sub(PIECE_BYTES) {
+        let is_large = before - input.len() > PIECE_BYTES;
+        if is_large {
             let ranges: Vec<_> = replica::strings(&message)
                 .into_iter()
                 .filter_map(|string| source.position(string).map(|at| at..at + string.len()))
                 .collect();
             source.copy_out(ranges.into_iter()).await;
         }
-        let answer = {
-            let mut partition = node.store().lock(message.partition);
+        let mut receive = |partition: &mut Partition| {
             if turn.is_over() {
                 return Err("the peer has opened a newer connection".into());
             }
-            replica::receive(&mut partition, node.id(), sender, row, &message, &source, &mut garbage)
+            replica::receive(partition, node.id(), sender, row, &message, &source, &mut garbage)
+                .map_err(|error| error.to_string())
         };
-        compared.extend(answer.map_err(|error| error.to_string())?);
+        let (store, id) = (node.store(), message.partition);
+        compared.extend(if is_large && !message.is_streamed() {
+            store.hold_for_long(store.occupy(id).await, |partition| receive(partition))?
+        } else {
+            receive(&mut *store.lock_in_turn(id).await)?
+        });
         // A move can wait; a copy that is missing, or that clients wait for, cannot.
         if message.is_streamed()
             && row.holders.len() >= row.replica_set.len()

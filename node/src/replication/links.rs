@@ -59,14 +59,15 @@ impl Links {
         if let Some(previous) = previous {
             previous.break_off();
         }
-        node.store().for_each(|id, partition| {
+        let link = Arc::clone(link);
+        node.store().change_each(move |id, partition| {
             let Partition { role: Role::Primary(primary), history, .. } = partition else { return };
             let era = primary.era;
             for copy in primary.copies.iter_mut() {
                 // A copy made since the link was listed has asked already.
-                let has_asked = copy.link().is_some_and(|present| Arc::ptr_eq(present, link));
+                let has_asked = copy.link().is_some_and(|present| Arc::ptr_eq(present, &link));
                 if copy.node == link.peer && copy.incarnation == link.incarnation && !has_asked {
-                    copy.connect(id, era, history, link);
+                    copy.connect(id, era, history, &link);
                 }
             }
         });
@@ -82,10 +83,11 @@ impl Links {
                 links.remove(&link.peer);
             }
         }
-        node.store().for_each(|_, partition| {
+        let link = Arc::clone(link);
+        node.store().change_each(move |_, partition| {
             let Some(primary) = partition.as_primary_mut() else { return };
             for copy in primary.copies.iter_mut() {
-                if copy.link().is_some_and(|present| Arc::ptr_eq(present, link)) {
+                if copy.link().is_some_and(|present| Arc::ptr_eq(present, &link)) {
                     copy.unlink();
                 }
             }

@@ -1,7 +1,7 @@
 //! What a new map makes of a partition on this node.
 //!
 //! For: the one place where roles change. Called under the partition's lock, for each partition whose
-//! row or whose nodes changed, before the new map is used for routing.
+//! row or whose nodes changed, before any command meets it by the new map.
 //! Not here: which map is in force (`node`), catching up (`rebalance`).
 
 use korum_protocol::id::{Incarnation, NodeId};

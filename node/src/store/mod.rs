@@ -1,11 +1,12 @@
 //! What a partition holds: entries in hash order, their deadlines, their sizes.
 //!
 //! For: storing, finding, scanning, streaming and expiring keys, as pure data.
-//! Not here: clocks, sockets, and what a command means (`command`). Locks are taken in `partitions` only.
+//! Not here: clocks, sockets, and what a command means (`command`). Locks are taken in `partitions` and `line` only.
 //! Next: `keyspace` is the door; `table` the extendible hash under it; `segment` a log with an index; `entry` the bytes of
 //! one key.
 
 pub mod partitions;
+pub mod line;
 pub mod partition;
 pub mod keyspace;
 pub mod table;

@@ -27,6 +27,23 @@ pub struct Partition {
     pub keyspace: Keyspace,
 }
 
+/// How large a partition is.
+#[derive(Clone, Copy, Debug)]
+pub struct Measures {
+    /// Keys of all databases, expired or not.
+    pub keys: usize,
+    /// Memory of its entries, bytes.
+    pub entry_bytes: usize,
+    /// The same with their tables.
+    pub data_bytes: usize,
+    /// Memory of its backlog, bytes.
+    pub backlog_bytes: usize,
+    /// Services that it remembers (`served`).
+    pub served: usize,
+    /// The number of its last effect.
+    pub sequence: u64,
+}
+
 /// What a node is to a partition. The map decides, except that a primary may make a node a target.
 pub enum Role {
     /// Neither serves nor holds it; entries may remain from an earlier run, to compare when it catches up.
@@ -61,6 +78,17 @@ impl Partition {
     #[must_use]
     pub fn new(keyspace: Keyspace, history: History) -> Self {
         Self { role: Role::Absent, history, keyspace, counted_bytes: 0, newest_era: Epoch(0) }
+    }
+
+    pub(super) fn measures(&self) -> Measures {
+        Measures {
+            keys: self.keyspace.visible_len(),
+            entry_bytes: self.keyspace.entry_bytes(),
+            data_bytes: self.keyspace.memory_bytes(),
+            backlog_bytes: self.history.memory_bytes(),
+            served: self.keyspace.served.len(),
+            sequence: self.history.sequence(),
+        }
     }
 
     /// The primary's state, if this node is the primary.

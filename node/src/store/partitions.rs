@@ -1,7 +1,8 @@
 //! All partitions of a node, a lock each.
 //!
 //! For: the one place that takes partition locks. Nobody who holds one waits for another, and none is held across an
-//! await. Who will hold one for long occupies the partition first, so that workers wait in a line instead of at the lock.
+//! await.
+//! Not here: partitions that are held for long (`line`).
 
 use std::mem::offset_of;
 use std::ops::{Deref, DerefMut};
@@ -11,6 +12,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use korum_protocol::map::PartitionId;
 
 use super::keyspace::{KEYSPACE_WRITTEN_BYTES, Keyspace};
+use super::line::Line;
 use super::near;
 use super::partition::{Partition, Role};
 use super::position::HashPosition;
@@ -29,7 +31,7 @@ pub struct Store {
     /// Which of them this node serves, a bit each: it says where to look, and fits into a few lines of a cache.
     served: Box<[AtomicU64]>,
     /// Who occupies each, and who waits for that; made when it is needed.
-    lines: Box<[OnceLock<Box<tokio::sync::Mutex<()>>>]>,
+    lines: Box<[OnceLock<Box<Line>>]>,
     seed: u64,
     /// Memory of all entries and backlogs, bytes.
     counted_bytes: AtomicUsize,
@@ -175,17 +177,9 @@ impl Store {
         }
     }
 
-    /// As [`Self::lock`], unless who has the lock may have it for long.
     #[inline]
-    pub fn lock_unless_occupied(&self, id: PartitionId) -> Option<Held<'_>> {
-        let is_occupied = || self.lines[usize::from(id)].get().is_some_and(|line| line.try_lock().is_err());
-        self.try_lock(id).or_else(|| (!is_occupied()).then(|| self.lock(id)))
-    }
-
-    /// Waits until all who came before have had their turn at a partition; it is occupied until the result is dropped.
-    /// Others still get its lock whenever that is free. Safe to cancel.
-    pub async fn occupy(&self, id: PartitionId) -> tokio::sync::MutexGuard<'_, ()> {
-        self.lines[usize::from(id)].get_or_init(Box::default).lock().await
+    pub(super) fn line(&self, id: PartitionId) -> &OnceLock<Box<Line>> {
+        &self.lines[usize::from(id)]
     }
 
     /// Asks for what commands read of a partition, and for what they change of it if that `is_written`.
@@ -211,7 +205,7 @@ impl Store {
         (0..self.len()).any(|id| !self.lock(id as PartitionId).keyspace.is_empty())
     }
 
-    /// Visits all partitions, one lock at a time.
+    /// Visits all partitions, one lock at a time, however long somebody holds it: not for workers.
     pub fn for_each(&self, mut visit: impl FnMut(PartitionId, &mut Partition)) {
         for id in 0..self.len() {
             let id = id as PartitionId;
@@ -234,7 +228,7 @@ impl Store {
         let step = (self.len() / 256).max(1);
         let (mut keys, mut count) = (0, 0);
         for id in (0..self.len()).step_by(step) {
-            let partition = self.lock(id as PartitionId);
+            let Some(partition) = self.lock_unless_occupied(id as PartitionId) else { continue };
             if matches!(partition.role, Role::Primary(_) | Role::Replica { .. }) {
                 let keyspace = &partition.keyspace;
                 keys += keyspace.count(keyspace.databases.room(database)).keys;
@@ -269,15 +263,6 @@ mod tests {
         let held = store.lock(0);
         assert_eq!((&raw const held.keyspace).addr() - store.partitions.as_ptr().addr(), KEYSPACE_AT);
         assert_eq!(KEYSPACE_AT % near::LINE_BYTES + offset_of!(Keyspace, table.depth), near::LINE_BYTES);
-    }
-
-    #[tokio::test]
-    async fn nobody_waits_at_the_lock_of_an_occupied_partition() {
-        let store = Store::new(2, 7, 0);
-        let _turn = store.occupy(0).await;
-        let held = store.lock_unless_occupied(0).expect("the lock is free");
-        assert!(store.lock_unless_occupied(0).is_none() && store.lock_unless_occupied(1).is_some());
-        drop(held);
     }
 
     #[test]

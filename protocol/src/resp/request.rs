@@ -40,14 +40,6 @@ pub struct RequestLimits {
     pub line_bytes: usize,
 }
 
-impl RequestLimits {
-    /// For a request that was checked before, perhaps with other limits.
-    #[must_use]
-    pub fn unlimited() -> Self {
-        Self { bulk_bytes: usize::MAX, arguments: usize::MAX, line_bytes: usize::MAX }
-    }
-}
-
 impl Default for RequestLimits {
     fn default() -> Self {
         Self {
@@ -134,6 +126,18 @@ impl RequestParser {
             #[cfg(test)]
             work: 0,
         }
+    }
+
+    /// A parser for requests that were checked before, perhaps with other limits.
+    #[must_use]
+    pub fn unlimited() -> Self {
+        Self::new(RequestLimits { bulk_bytes: usize::MAX, arguments: usize::MAX, line_bytes: usize::MAX })
+    }
+
+    /// The arguments of the request with which `buffer` begins; `None` if it is not whole, or none.
+    pub fn whole<'a>(&'a mut self, buffer: &'a [u8]) -> Option<Args<'a>> {
+        self.restart();
+        matches!(self.parse(buffer), Ok(Parsed::Request { .. })).then(|| self.args(buffer))
     }
 
     /// Parses on. `buffer` starts where the current request starts; after [`Parsed::Incomplete`] the

@@ -70,12 +70,8 @@ impl Figures {
     #[must_use]
     pub fn of(node: &Node) -> Self {
         let view = node.view();
-        let mut keys = 0;
-        node.store().for_each(|partition, held| {
-            if view.row(partition).primary == Some(node.id()) {
-                keys += held.keyspace.visible_len();
-            }
-        });
+        let served = node.store().measures().filter(|(id, _)| view.row(*id).primary == Some(node.id()));
+        let keys = served.map(|(_, measures)| measures.keys).sum();
         let address = |peer: NodeId| view.map.nodes.get(&peer).map(super::status::client_address);
         let ways = node.links().all();
         let ways = ways.iter().filter(|link| !link.is_broken()).map(|link| Way {

@@ -1,8 +1,8 @@
 //! Commands that wait until there is something for them: `BLPOP` and kin.
 //!
 //! For: their way from the connection to wherever the partition is, waiting, and all the ways in which waiting ends.
-//! Not here: what happens under the partition's lock (`park`), keys of several slots (`several`), forwarding
-//! (`net::forward`), what a command does when there is something (its family).
+//! Not here: what happens under the partition's lock (`park`), keys of several slots (`several`), looks without
+//! waiting (`once`), forwarding (`net::forward`), what a command does when there is something (its family).
 //!
 //! A command waits at its partition's primary. It is handed back, and sent again with the time that is left, when the
 //! role moves; who waits measures the time. When the connection to the primary breaks, the answer may have been lost
@@ -17,7 +17,7 @@ use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::decode::encode_request;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
 use rand::Rng;
@@ -39,6 +39,7 @@ use crate::store::waiting::Ticket;
 use park::{Answered, Outcome, Parked, Parking};
 use several::{Several, TOO_MANY_SLOTS};
 
+mod once;
 pub mod park;
 mod several;
 pub mod tend;
@@ -70,10 +71,20 @@ enum Step {
     Over(Over),
 }
 
+impl Step {
+    /// Of an attempt that may not have looked at its keys: its time does not end it.
+    fn unseen(over: Option<Over>) -> Self {
+        match over {
+            None | Some(Over::Time) => Self::NotExecuted,
+            Some(over) => Self::Over(over),
+        }
+    }
+}
+
 /// Why waiting ended.
 enum Over {
     Time,
-    Unblocked,
+    Unblocked(Unblock),
 }
 
 /// One attempt on this node.
@@ -86,28 +97,48 @@ pub enum Attempt {
     ServedBefore,
 }
 
-/// Runs a request here, or lets it wait, without an await. `token`: of a client of another node, or of one whose command
-/// was at another node before; and whether it may have been served there.
-pub fn attempt(
+/// Runs a request here, or lets it wait, without an await; its batch may want a turn first. `token`: of a client of
+/// another node, or of one whose command was at another node before; and whether it may have been served there.
+pub fn begin(
+    node: &Arc<Node>,
+    view: &View,
+    request: &Bytes,
+    caller: Caller,
+    token: Option<(Token, bool)>,
+) -> Box<Batch> {
+    let parking = Parking { request: request.clone(), token, gauge: Arc::clone(&node.parked) };
+    run_now(node, view, request, caller, Some(parking))
+}
+
+impl Attempt {
+    /// What has come of a batch from [`begin`] that wants no turn any more.
+    #[must_use]
+    pub fn of(node: &Node, mut batch: Box<Batch>, caller: Caller) -> Self {
+        match batch.parked.take() {
+            None => Self::Executed(batch),
+            Some(Outcome::Parked(parked)) => Self::Parked(parked),
+            Some(Outcome::ServedBefore) => Self::ServedBefore,
+            Some(Outcome::Full) => {
+                batch.begin(node);
+                batch.open(0..0, caller);
+                batch.reply(caller.version).error(FULL);
+                Self::Executed(batch)
+            }
+        }
+    }
+}
+
+/// Both, for a client of this node.
+async fn attempt(
     node: &Arc<Node>,
     view: &View,
     request: &Bytes,
     caller: Caller,
     token: Option<(Token, bool)>,
 ) -> Attempt {
-    let parking = Parking { request: request.clone(), token, gauge: Arc::clone(&node.parked) };
-    let mut batch = run_now(node, view, request, caller, Some(parking));
-    match batch.parked.take() {
-        None => Attempt::Executed(batch),
-        Some(Outcome::Parked(parked)) => Attempt::Parked(parked),
-        Some(Outcome::ServedBefore) => Attempt::ServedBefore,
-        Some(Outcome::Full) => {
-            batch.begin(node);
-            batch.open(0..0, caller);
-            batch.reply(caller.version).error(FULL);
-            Attempt::Executed(batch)
-        }
-    }
+    let mut batch = begin(node, view, request, caller, token);
+    batch.take_turns(node, request, None).await;
+    Attempt::of(node, batch, caller)
 }
 
 /// Runs a request here, without an await; with `parking` only one that may wait.
@@ -118,31 +149,27 @@ fn run_now(
     caller: Caller,
     parking: Option<Parking>,
 ) -> Box<Batch> {
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
-    let mut batch = Box::new(Batch::new(random()));
+    let (mut parser, mut batch) = (RequestParser::unlimited(), Box::new(Batch::new(random())));
     batch.begin(node);
-    // Its time to wait could end in the line, and then it would answer that there is nothing without having looked.
-    batch.skips_line = true;
     batch.open(0..request.len(), caller);
-    let parsed = parser.parse(request);
-    let args = parser.args(request);
-    let may_wait = || resolve(&args).is_ok_and(|spec| park::wanted(spec.id, &args).is_some());
-    if matches!(parsed, Ok(Parsed::Request { .. })) && (parking.is_none() || may_wait()) {
-        batch.parking = parking;
-        batch.run_forwarded(node, view, &resolve(&args), &args, caller);
-    } else {
-        batch.hand_back();
+    let may_wait = |args: &Args<'_>| resolve(args).is_ok_and(|spec| park::wanted(spec.id, args).is_some());
+    match parser.whole(request).filter(|args| parking.is_none() || may_wait(args)) {
+        Some(args) => {
+            batch.parking = parking;
+            batch.run_forwarded(node, view, &resolve(&args), &args, caller);
+        }
+        None => batch.hand_back(),
     }
     batch
 }
 
 /// Takes a command away from where it waits, if it still does.
 pub fn unpark(node: &Node, partition: PartitionId, era: Epoch, ticket: Ticket) {
-    let mut guard = node.store().lock(partition);
-    let primary = guard.as_primary_mut().filter(|primary| primary.era == era);
-    let waiter = primary.and_then(|primary| primary.waiting.remove(ticket));
-    drop(guard);
-    drop(waiter);
+    node.store().change(partition, move |partition| {
+        if let Some(primary) = partition.as_primary_mut().filter(|primary| primary.era == era) {
+            primary.waiting.remove(ticket);
+        }
+    });
 }
 
 impl Batch {
@@ -223,13 +250,17 @@ impl Blocking<'_> {
         let mut patience = Patience::default();
         loop {
             let begun = self.node.clock().now();
-            let over = match self.step().await {
+            match self.step().await {
                 Step::Reply(reply) => return reply,
-                Step::Over(over) => Some(over),
-                Step::NotExecuted => self.look(),
-            };
-            if let Some(over) = over {
-                return self.over(&over);
+                Step::Over(over) => return self.over(&over),
+                Step::NotExecuted => {}
+            }
+            match (self.look(), self.slots.first()) {
+                (Some(Over::Time), Some(&slot)) if !self.is_resumed => {
+                    return self.last_look(slot, &self.request.clone()).await;
+                }
+                (Some(over), _) => return self.over(&over),
+                (None, _) => {}
             }
             if patience.is_over(self.node, begun) {
                 return self.error(if self.is_resumed { UNKNOWN } else { DOWN });
@@ -244,19 +275,16 @@ impl Blocking<'_> {
 
     /// Has waiting ended?
     fn look(&self) -> Option<Over> {
-        match self.client.take_unblock() {
-            Some(Unblock::Error) => Some(Over::Unblocked),
-            Some(Unblock::Timeout) => Some(Over::Time),
-            None => self.until.filter(|&until| self.node.clock().now() >= until).map(|_| Over::Time),
-        }
+        let is_late = || self.until.is_some_and(|until| self.node.clock().now() >= until);
+        self.client.take_unblock().map(Over::Unblocked).or_else(|| is_late().then_some(Over::Time))
     }
 
     fn over(&self, over: &Over) -> Rope {
         match over {
-            Over::Unblocked => self.error(UNBLOCKED),
+            Over::Unblocked(Unblock::Error) => self.error(UNBLOCKED),
             // Where it waited last it may have been served.
-            Over::Time if self.is_resumed => self.error(UNKNOWN),
-            Over::Time => {
+            _ if self.is_resumed => self.error(UNKNOWN),
+            Over::Time | Over::Unblocked(Unblock::Timeout) => {
                 let mut reply = Rope::new();
                 ReplyWriter::holding(&mut reply, self.caller.version).null_array();
                 reply
@@ -292,8 +320,8 @@ impl Blocking<'_> {
         }
         // The connection that broke may have led to the primary before this one.
         let token = self.is_resumed.then_some((self.token, true));
-        match attempt(self.node, &view, &self.request, self.caller, token) {
-            Attempt::Executed(batch) if batch.has_tasks() => Step::NotExecuted,
+        match attempt(self.node, &view, &self.request, self.caller, token).await {
+            Attempt::Executed(batch) if batch.has_pending() => Step::NotExecuted,
             Attempt::Executed(batch) => {
                 let request = self.request.clone();
                 self.settle(*batch, &request, self.node.request_deadline()).await
@@ -370,10 +398,9 @@ impl Blocking<'_> {
                 }
                 Step::Reply(reply)
             }
-            (Ok(Some(Answer::NotExecuted)) | Err(ForwardError::NotSent), Some(over)) => Step::Over(over),
-            (Ok(Some(Answer::NotExecuted)) | Err(ForwardError::NotSent), None) => Step::NotExecuted,
+            (Ok(Some(Answer::NotExecuted)) | Err(ForwardError::NotSent), over) => Step::unseen(over),
             (Ok(Some(Answer::Unknown) | None) | Err(ForwardError::Unknown), over) if !is_write => {
-                over.map_or(Step::NotExecuted, Step::Over)
+                Step::unseen(over)
             }
             (Ok(Some(Answer::Unknown) | None), _) | (Err(ForwardError::Unknown), Some(_)) => {
                 Step::Reply(self.error(UNKNOWN))

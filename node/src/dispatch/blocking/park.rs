@@ -11,7 +11,7 @@ use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions};
 use korum_protocol::id::{Incarnation, Position};
 use korum_protocol::map::PartitionId;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
 use tokio::sync::oneshot;
@@ -324,11 +324,8 @@ enum Found {
 
 impl Waiter {
     fn run(&self, position: HashPosition, wanted: Wanted, ground: &mut Ground<'_>) -> Found {
-        let mut parser = RequestParser::new(RequestLimits::unlimited());
-        let Ok(Parsed::Request { .. }) = parser.parse(&self.request) else {
-            unreachable!("a request that was parsed before it was parked")
-        };
-        let args = parser.args(&self.request);
+        let mut parser = RequestParser::unlimited();
+        let args = parser.whole(&self.request).expect("a request that was parsed before it was parked");
         let Some(mut keys) = keys_of(self.spec, &args) else { return Found::Nothing };
         let names = Names::of(&ground.keyspace.databases, self.caller);
         let key = keys.find(|&at| ground.keyspace.hash_position(names.at(&args, at)) == position);

@@ -9,8 +9,8 @@
 //! reserved that could be lost, and one command takes from one key; but who waits at that key alone may be faster, also
 //! if it came later.
 
-use std::collections::HashMap;
-use std::future::{Future, poll_fn};
+use std::collections::{HashMap, VecDeque};
+use std::future::{Future, pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -18,24 +18,24 @@ use std::task::Poll;
 use bytes::{Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions};
 use korum_protocol::limits::{BULK_BYTES_MAX, KEY_BYTES_MAX};
-use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter, reply_length};
 use korum_protocol::rope::Rope;
 
-use super::super::assemble::{DOWN, UNKNOWN, integer};
+use super::super::assemble::{DOWN, integer};
 use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::execute;
 use super::super::route::{Port, Route, route};
+use super::once::Asked;
 use super::park::{Parked, is_nothing};
-use super::{Attempt, Blocking, LOOK_AGAIN, Patience, Place, Step, attempt, error, run_now, settle};
+use super::{Attempt, Blocking, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle};
 use crate::command::args::is;
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::net::clients::Flag;
-use crate::net::forward::{Answer, ForwardError, Pending};
+use crate::net::forward::Answer;
 use crate::node::Node;
 use crate::store::served::Token;
 
@@ -180,20 +180,18 @@ pub(super) fn refusal(
     (reply.copied().first() == Some(&b'-')).then_some(reply)
 }
 
-/// A request on its way, or executed already.
-enum Asked {
-    Here(Box<Batch>),
-    There(Pending),
-}
-
 impl Blocking<'_> {
     /// Runs the command; if `waits`, until there is something or waiting has ended.
     pub(super) async fn run_several(&mut self, several: &Several, waits: bool) -> Rope {
-        let at_once =
-            if several.takes { self.take_first(several).await } else { self.read_all(several).await };
+        let mut unseen = Vec::new();
+        let at_once = if several.takes {
+            self.take_first(several, &mut unseen).await
+        } else {
+            self.read_all(several).await
+        };
         match at_once {
             Some(reply) => reply,
-            None if waits => self.watch_all(several).await,
+            None if waits => self.watch_all(several, unseen).await,
             None => {
                 let mut reply = Rope::new();
                 ReplyWriter::holding(&mut reply, self.caller.version).null_array();
@@ -202,15 +200,18 @@ impl Blocking<'_> {
         }
     }
 
-    /// Takes from the first key that has something. Partitions that nobody serves now are left out.
-    async fn take_first(&mut self, several: &Several) -> Option<Rope> {
+    /// Takes from the first key that has something. Parts that nobody serves now are left `unseen`.
+    async fn take_first<'a>(&mut self, several: &'a Several, unseen: &mut Vec<&'a Part>) -> Option<Rope> {
         let (view, deadline) = (self.node.view(), self.node.request_deadline());
         let asked: Vec<Asked> =
             several.parts.iter().map(|part| self.ask(&view, part.slot, &part.look)).collect();
         let mut found = Vec::new();
         for (part, asked) in several.parts.iter().zip(asked) {
             let step = self.answer(asked, part.slot, &part.look, false, deadline).await;
-            let Step::Reply(reply) = step else { continue };
+            let Step::Reply(reply) = step else {
+                unseen.push(part);
+                continue;
+            };
             let first = integer(reply.copied()).and_then(|first| usize::try_from(first).ok());
             if let Some(&number) = first.and_then(|first| part.numbers.get(first)) {
                 found.push((number, part));
@@ -218,13 +219,11 @@ impl Blocking<'_> {
         }
         found.sort_unstable_by_key(|(number, _)| *number);
         for (_, part) in found {
-            if let Step::Reply(reply) = self.take(part, deadline).await
-                && !is_nothing(reply.copied())
-            {
-                return Some(reply);
-            }
-            if self.node.clock().now() >= deadline {
-                break;
+            let is_late = self.node.clock().now() >= deadline;
+            match if is_late { Step::NotExecuted } else { self.take(part, deadline).await } {
+                Step::Reply(reply) if is_nothing(reply.copied()) => {}
+                Step::Reply(reply) => return Some(reply),
+                Step::NotExecuted | Step::Over(_) => unseen.push(part),
             }
         }
         None
@@ -242,43 +241,44 @@ impl Blocking<'_> {
         let asked: Vec<Asked> =
             several.parts.iter().map(|part| self.ask(&view, part.slot, &part.run)).collect();
         let mut replies = Vec::with_capacity(several.parts.len());
-        for (part, mut asked) in several.parts.iter().zip(asked) {
-            loop {
-                let step = self.answer(asked, part.slot, &part.run, false, deadline).await;
-                if let Step::Reply(reply) = step {
-                    if reply.copied().first() == Some(&b'-') {
-                        return Some(reply);
-                    }
-                    replies.push(reply);
-                    break;
-                }
-                if self.node.clock().now() >= deadline {
-                    return Some(self.error(DOWN));
-                }
-                self.node.changed_within(LOOK_AGAIN).await;
-                asked = self.ask(&self.node.view(), part.slot, &part.run);
+        for (part, asked) in several.parts.iter().zip(asked) {
+            let reply = self.insist(asked, part.slot, &part.run, false, deadline).await;
+            if reply.copied().first() == Some(&b'-') {
+                return Some(reply);
             }
+            replies.push(reply);
         }
         several.joined(&replies, self.caller.version)
     }
 
-    /// Waits until one of the parts has something, and takes or answers it.
-    async fn watch_all(&mut self, several: &Several) -> Rope {
+    /// Waits until one of the parts has something, and takes or answers it. Those that were `unseen` at first
+    /// get a last look when its time ends.
+    async fn watch_all(&mut self, several: &Several, unseen: Vec<&Part>) -> Rope {
         let (node, caller) = (self.node, self.caller);
         self.client.set_flag(Flag::Blocked, true);
         let mut watchers: Vec<Watcher<'_>> =
             several.parts.iter().map(|part| watcher(node, caller, part)).collect();
-        loop {
-            let (at, reply) = tokio::select! {
-                biased;
-                told = first(&mut watchers) => told,
-                over = self.ends() => return self.over(&over),
+        let mut told = VecDeque::new();
+        let over = loop {
+            let Some((at, reply)) = told.pop_front() else {
+                tokio::select! {
+                    biased;
+                    next = first(&mut watchers) => told.push_back(next),
+                    over = self.ends() => break over,
+                }
+                continue;
             };
             if !several.takes || reply.copied().first() == Some(&b'-') {
                 return reply;
             }
             let part = &several.parts[at];
-            watchers[at] = match self.take(part, node.request_deadline()).await {
+            // The others go on meanwhile: one may stand before it in the line of a partition.
+            let step = tokio::select! {
+                biased;
+                step = self.take(part, node.request_deadline()) => step,
+                never = async { loop { told.push_back(first(&mut watchers).await) } } => never,
+            };
+            watchers[at] = match step {
                 Step::Reply(reply) if !is_nothing(reply.copied()) => return reply,
                 // Somebody was faster.
                 Step::Reply(_) => watcher(node, caller, part),
@@ -289,49 +289,15 @@ impl Blocking<'_> {
                     watch(node, caller, part).await
                 }),
             };
-        }
-    }
-
-    /// Runs a request at once if its slot is served here; sends it if it is served elsewhere.
-    fn ask(&self, view: &View, slot: u16, request: &Bytes) -> Asked {
-        match route(view, self.node.id(), self.caller.port, [slot]) {
-            Route::Forward(target, _) => {
-                let mut body = Rope::new();
-                body.push(request.clone());
-                Asked::There(self.node.forwards().send(target, self.caller.to_bytes(), body, 1))
-            }
-            _ => Asked::Here(run_now(self.node, view, request, self.caller, None)),
-        }
-    }
-
-    /// Waits until `deadline` for what came of it. A request that only reads is not executed if that is not known.
-    async fn answer(
-        &mut self,
-        asked: Asked,
-        slot: u16,
-        request: &Bytes,
-        is_write: bool,
-        deadline: Tick,
-    ) -> Step {
-        let pending = match asked {
-            Asked::Here(batch) if batch.has_tasks() => return Step::NotExecuted,
-            Asked::Here(batch) => return self.settle(*batch, request, deadline).await,
-            Asked::There(pending) => pending,
         };
-        let answers = pending.wait_until(self.node.clock(), deadline).await;
-        match answers.map(|mut answers| answers.next()) {
-            Ok(Some(Answer::Reply(reply))) => {
-                if is_write && !self.caller.is_strong {
-                    self.written.push(self.node.view().partition_of_slot(slot));
-                }
-                Step::Reply(reply)
+        drop(watchers);
+        for part in unseen.into_iter().filter(|_| matches!(over, Over::Time)) {
+            let reply = self.last_look(part.slot, &part.run).await;
+            if !is_nothing(reply.copied()) {
+                return reply;
             }
-            Ok(Some(Answer::NotExecuted)) | Err(ForwardError::NotSent) => Step::NotExecuted,
-            Ok(Some(Answer::Unknown) | None) | Err(ForwardError::Unknown) if is_write => {
-                Step::Reply(self.error(UNKNOWN))
-            }
-            Ok(Some(Answer::Unknown) | None) | Err(ForwardError::Unknown) => Step::NotExecuted,
         }
+        self.over(&over)
     }
 }
 
@@ -342,11 +308,12 @@ fn watcher<'a>(node: &'a Arc<Node>, caller: Caller, part: &'a Part) -> Watcher<'
     Box::pin(watch(node, caller, part))
 }
 
-/// The first that tells something, and what.
+/// The first that tells something, and what; it is silent from then on.
 async fn first(watchers: &mut [Watcher<'_>]) -> (usize, Rope) {
     poll_fn(|context| {
         for (at, watcher) in watchers.iter_mut().enumerate() {
             if let Poll::Ready(reply) = watcher.as_mut().poll(context) {
+                *watcher = Box::pin(pending());
                 return Poll::Ready((at, reply));
             }
         }
@@ -384,8 +351,8 @@ async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut B
             Answer::NotExecuted | Answer::Unknown => None,
         };
     }
-    let mut batch = match attempt(node, &view, request, caller, None) {
-        Attempt::Executed(batch) if batch.has_tasks() => return None,
+    let mut batch = match attempt(node, &view, request, caller, None).await {
+        Attempt::Executed(batch) if batch.has_pending() => return None,
         Attempt::Executed(batch) => batch,
         Attempt::ServedBefore => return None,
         Attempt::Parked(Parked { partition, era, ticket, fixed, receiver }) => {

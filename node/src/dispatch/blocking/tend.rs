@@ -53,7 +53,7 @@ pub async fn run(node: Arc<Node>) {
         }
         if count > SERVICES_MAX {
             tracing::warn!(count, "too many served commands are remembered; the oldest are forgotten");
-            node.store().for_each(|_, partition| partition.keyspace.served.forget_half());
+            node.store().change_each(|_, partition| partition.keyspace.served.forget_half());
         }
     }
 }

@@ -14,7 +14,7 @@ use korum_protocol::id::{Epoch, Position};
 use korum_protocol::limits::KEY_BYTES_MAX;
 use korum_protocol::map::PartitionId;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter, integer, reply_length};
 use korum_protocol::rope::Rope;
 
@@ -202,11 +202,8 @@ pub(super) async fn run_here(
     asker: &mut Asker<'_>,
     out: &mut BytesMut,
 ) {
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
-    let Ok(Parsed::Request { .. }) = parser.parse(&request) else {
-        unreachable!("a request that was parsed before it was queued")
-    };
-    let args = parser.args(&request);
+    let mut parser = RequestParser::unlimited();
+    let args = parser.whole(&request).expect("a request that was parsed before it was queued");
     let caller = asker.session.caller(node.config().cluster.consistency);
     if command.flushes() {
         return databases::flush(node, command.spec, &args, partition, caller, asker, out).await;

@@ -18,7 +18,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use korum_protocol::command::{CommandId, Flags};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::{Parsed, RequestParser};
 use korum_protocol::resp::{Args, ReplyWriter, reply_length};
 
 use super::super::assemble::{UNKNOWN, integer};
@@ -110,7 +110,7 @@ impl Plan {
             };
             let writes = !command.spec.flags.contains(Flags::READONLY);
             let request = taken.request(command);
-            let mut parser = RequestParser::new(RequestLimits::unlimited());
+            let mut parser = RequestParser::unlimited();
             let is_split = command.is_split && matches!(parser.parse(&request), Ok(Parsed::Request { .. }));
             let width = if command.spec.id == CommandId::MSet { 2 } else { 1 };
             let args = parser.args(&request);
@@ -153,9 +153,11 @@ impl Plan {
 
 /// Does a `SELECT` mean a database?
 fn means_one(request: &[u8], databases: &Databases) -> bool {
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
-    matches!(parser.parse(request), Ok(Parsed::Request { .. }))
-        && parser.args(request).get(1).is_some_and(|number| select(databases, number, false).is_ok())
+    let mut parser = RequestParser::unlimited();
+    parser
+        .whole(request)
+        .and_then(|args| args.get(1))
+        .is_some_and(|number| select(databases, number, false).is_ok())
 }
 
 /// A command with some of its keys, each with the values that belong to it.

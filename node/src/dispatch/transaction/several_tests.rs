@@ -40,7 +40,7 @@ fn queued(commands: &[(&str, usize)], watched: &[&str]) -> Taken {
 fn lines(unit: Unit) -> (bool, usize, Vec<String>) {
     let writes = unit.writes;
     let (_, request) = unit.request();
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
+    let mut parser = RequestParser::unlimited();
     assert_eq!(parser.parse(&request), Ok(Parsed::Request { consumed: request.len() }));
     let unit = crate::command::unit::Unit::read(parser.args(&request)).expect("a unit");
     let line = |args: Args<'_>| args.iter().map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ");

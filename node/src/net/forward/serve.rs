@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use korum_protocol::command::resolve;
 use korum_protocol::id::NodeId;
 use korum_protocol::peer::piece::{PIECE_BYTES, STREAMS_MAX};
-use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
+use korum_protocol::resp::request::{Parsed, RequestParser};
 use korum_protocol::rope::Rope;
 
 use super::super::ahead::short_requests;
@@ -88,10 +88,13 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
                 continue;
             }
             let permit = Arc::clone(&permits).acquire_owned().await.map_err(|error| error.to_string())?;
-            let (node, replies, patron) = (Arc::clone(&node), replies.clone(), parkings.patron(id));
+            let patron = batch.wants_turn().then(|| parkings.patron(id));
+            let (node, replies) = (Arc::clone(&node), replies.clone());
             tokio::spawn(async move {
-                batch.take_turns(&node, &requests, patron).await;
-                batch.count_looks(&node);
+                if patron.is_some() {
+                    batch.take_turns(&node, &requests, patron).await;
+                    batch.count_looks(&node);
+                }
                 let deadline = node.clock().now() + patience;
                 batch.settle_forwarded(&node, deadline).await;
                 let whose = || ("forwarded".to_owned(), String::new());
@@ -151,7 +154,7 @@ async fn write_replies(
 /// Does what one frame tells.
 fn run_told(node: &Node, peer: NodeId, number: u64, body: &Bytes) -> Result<(), String> {
     let source = if body.len() > PIECE_BYTES { Source::of(body.clone()) } else { Source::none() };
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
+    let mut parser = RequestParser::unlimited();
     let mut start = 0;
     while start < body.len() {
         let Ok(Parsed::Request { consumed }) = parser.parse(&body[start..]) else {
@@ -180,7 +183,7 @@ async fn run_frame(
     body.try_copy_to_slice(&mut caller).map_err(|error| error.to_string())?;
     let caller = Caller::forwarded(caller, peer).ok_or("unknown kind of caller")?;
     // The node that took the request in has checked it against its limits.
-    let mut parser = RequestParser::new(RequestLimits::unlimited());
+    let mut parser = RequestParser::unlimited();
     let mut source = if is_large { Source::of(body.clone()) } else { Source::none() };
     let mut start = 0;
     let mut has_begun = false;

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::answers::encode_answers;
 use super::{Answer, Channel, ForwardError, Forwards, Head, Outcome, Unsent, WAITING};
 use crate::dispatch::blocking::park::Parked;
-use crate::dispatch::blocking::{Attempt, attempt, unpark};
+use crate::dispatch::blocking::{self, Attempt, unpark};
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::{Batch, Caller, Patron};
 use crate::env::random::random;
@@ -87,19 +87,32 @@ const NOTHING: &[u8] = b"*-1\r\n";
 const EARLY_MAX: usize = 1024;
 
 /// Where commands wait, by their ids.
-type Places = HashMap<u64, (PartitionId, Epoch, Ticket)>;
+type Places = HashMap<u64, Place>;
+
+enum Place {
+    /// For its turn at an occupied partition; it leaves the line when this is dropped.
+    Line { _stays: oneshot::Sender<()> },
+    /// For something to come.
+    Queue(PartitionId, Epoch, Ticket),
+}
 
 /// The commands of one peer that wait here. Dropping it, with the connection, takes all away.
 pub(super) struct Parkings {
-    node: Arc<Node>,
     peer: NodeId,
-    replies: mpsc::Sender<Rope>,
-    places: Arc<Mutex<Places>>,
+    desk: Desk,
     /// Cancelled before they came: a long request comes in pieces, between which others pass.
     early: Mutex<VecDeque<u64>>,
     /// Batches up to this number are not run when their turn comes; of older ones that are still waited for, their sender
     /// hears that, and sends them again.
     given_up: Arc<AtomicU64>,
+}
+
+/// What the task of each of those commands needs to answer it.
+#[derive(Clone)]
+struct Desk {
+    node: Arc<Node>,
+    replies: mpsc::Sender<Rope>,
+    places: Arc<Mutex<Places>>,
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -108,14 +121,8 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Parkings {
     pub fn new(node: &Arc<Node>, peer: NodeId, replies: &mpsc::Sender<Rope>) -> Self {
-        Self {
-            node: Arc::clone(node),
-            peer,
-            replies: replies.clone(),
-            places: Arc::default(),
-            early: Mutex::default(),
-            given_up: Arc::default(),
-        }
+        let desk = Desk { node: Arc::clone(node), replies: replies.clone(), places: Arc::default() };
+        Self { peer, desk, early: Mutex::default(), given_up: Arc::default() }
     }
 
     /// Who waits for the batch with this number.
@@ -134,28 +141,29 @@ impl Parkings {
         let number = body.try_get_u64().map_err(text)?;
         let is_resumed = body.try_get_u8().map_err(text)? != 0;
         let token = Token { node: self.peer.0, client, number };
+        let desk = self.desk.clone();
         if self.was_cancelled(id) {
-            self.answer(id, Answer::Reply(NOTHING.into()));
+            tokio::spawn(async move { desk.answer(id, &[Answer::NotExecuted]).await });
             return Ok(());
         }
-        let answer = match attempt(&self.node, &self.node.view(), &body, caller, Some((token, is_resumed))) {
-            Attempt::Executed(batch) => {
-                batch_answer(Arc::clone(&self.node), self.replies.clone(), id, *batch);
-                return Ok(());
-            }
-            Attempt::Parked(parked) => {
-                self.wait(id, caller, parked);
-                return Ok(());
-            }
-            Attempt::ServedBefore => Answer::Unknown,
-        };
-        self.answer(id, answer);
+        let mut batch =
+            blocking::begin(&desk.node, &desk.node.view(), &body, caller, Some((token, is_resumed)));
+        if batch.wants_turn() {
+            let (_stays, leaves) = oneshot::channel();
+            lock(&desk.places).insert(id, Place::Line { _stays });
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = leaves => {}
+                    () = batch.take_turns(&desk.node, &body, None) => {}
+                }
+                lock(&desk.places).remove(&id);
+                desk.conclude(id, caller, batch);
+            });
+        } else {
+            desk.conclude(id, caller, batch);
+        }
         Ok(())
-    }
-
-    fn answer(&self, id: u64, answer: Answer) {
-        let replies = self.replies.clone();
-        tokio::spawn(async move { answer_with(&replies, id, &[answer]).await });
     }
 
     /// Was it cancelled before it came?
@@ -165,40 +173,20 @@ impl Parkings {
         at.and_then(|at| early.remove(at)).is_some()
     }
 
-    fn wait(&self, id: u64, caller: Caller, parked: Parked) {
-        let Parked { partition, era, ticket, receiver, .. } = parked;
-        lock(&self.places).insert(id, (partition, era, ticket));
-        let (node, replies) = (Arc::clone(&self.node), self.replies.clone());
-        let places = Arc::clone(&self.places);
-        tokio::spawn(async move {
-            let answered = receiver.await;
-            let was_cancelled = lock(&places).remove(&id).is_none();
-            match answered {
-                Ok(answered) => {
-                    let mut batch = Batch::new(random());
-                    batch.adopt(&node, caller, partition, answered);
-                    settle_and_answer(&node, &replies, id, batch).await;
-                }
-                Err(_) if was_cancelled => {
-                    answer_with(&replies, id, &[Answer::Reply(NOTHING.into())]).await;
-                }
-                Err(_) => answer_with(&replies, id, &[Answer::NotExecuted]).await,
-            }
-        });
-    }
-
     /// A request shall not wait any more. Its task answers.
     pub fn cancel(&self, mut body: Bytes) -> Result<(), String> {
         let id = body.try_get_u64().map_err(|error| error.to_string())?;
-        let place = lock(&self.places).remove(&id);
-        if let Some((partition, era, ticket)) = place {
-            unpark(&self.node, partition, era, ticket);
-        } else {
-            self.given_up.fetch_max(id, Ordering::SeqCst);
-            // Or it has just been answered, and this one falls out some time.
-            let mut early = lock(&self.early);
-            early.truncate(EARLY_MAX - 1);
-            early.push_front(id);
+        let place = lock(&self.desk.places).remove(&id);
+        match place {
+            Some(Place::Line { .. }) => {}
+            Some(Place::Queue(partition, era, ticket)) => unpark(&self.desk.node, partition, era, ticket),
+            None => {
+                self.given_up.fetch_max(id, Ordering::SeqCst);
+                // Or it has just been answered, and this one falls out some time.
+                let mut early = lock(&self.early);
+                early.truncate(EARLY_MAX - 1);
+                early.push_front(id);
+            }
         }
         Ok(())
     }
@@ -207,27 +195,56 @@ impl Parkings {
 impl Drop for Parkings {
     fn drop(&mut self) {
         self.given_up.store(u64::MAX, Ordering::SeqCst);
-        // Not taken out: they are handed back, not cancelled.
-        let places: Vec<_> = lock(&self.places).values().copied().collect();
-        for (partition, era, ticket) in places {
-            unpark(&self.node, partition, era, ticket);
-        }
+        lock(&self.desk.places).retain(|_, place| {
+            let Place::Queue(partition, era, ticket) = *place else { return false };
+            unpark(&self.desk.node, partition, era, ticket);
+            // Not taken out: it is handed back, not cancelled.
+            true
+        });
     }
 }
 
-fn batch_answer(node: Arc<Node>, replies: mpsc::Sender<Rope>, id: u64, batch: Batch) {
-    tokio::spawn(async move { settle_and_answer(&node, &replies, id, batch).await });
-}
+impl Desk {
+    /// A command has met its partition or left the line, with no await since, for none that may wait is lengthy: who cancels it from now
+    /// on finds its place.
+    fn conclude(self, id: u64, caller: Caller, batch: Box<Batch>) {
+        let attempt = Attempt::of(&self.node, batch, caller);
+        if let Attempt::Parked(Parked { partition, era, ticket, .. }) = attempt {
+            lock(&self.places).insert(id, Place::Queue(partition, era, ticket));
+        }
+        tokio::spawn(async move {
+            match attempt {
+                Attempt::Executed(batch) => self.settle(id, batch).await,
+                Attempt::Parked(parked) => self.wait(id, caller, parked).await,
+                Attempt::ServedBefore => self.answer(id, &[Answer::Unknown]).await,
+            }
+        });
+    }
 
-async fn settle_and_answer(node: &Arc<Node>, replies: &mpsc::Sender<Rope>, id: u64, mut batch: Batch) {
-    batch.settle_forwarded(node, node.request_deadline()).await;
-    batch.count_looks(node);
-    answer_with(replies, id, &batch.answers()).await;
-}
+    async fn wait(&self, id: u64, caller: Caller, parked: Parked) {
+        let answered = parked.receiver.await;
+        let was_cancelled = lock(&self.places).remove(&id).is_none();
+        match answered {
+            Ok(answered) => {
+                let mut batch = Box::new(Batch::new(random()));
+                batch.adopt(&self.node, caller, parked.partition, answered);
+                self.settle(id, batch).await;
+            }
+            Err(_) if was_cancelled => self.answer(id, &[Answer::Reply(NOTHING.into())]).await,
+            Err(_) => self.answer(id, &[Answer::NotExecuted]).await,
+        }
+    }
 
-async fn answer_with(replies: &mpsc::Sender<Rope>, id: u64, answers: &[Answer]) {
-    for body in encode_answers(id, answers) {
-        // A receiver that is gone means that the connection is.
-        let _ = replies.send(body).await;
+    async fn settle(&self, id: u64, mut batch: Box<Batch>) {
+        batch.settle_forwarded(&self.node, self.node.request_deadline()).await;
+        batch.count_looks(&self.node);
+        self.answer(id, &batch.answers()).await;
+    }
+
+    async fn answer(&self, id: u64, answers: &[Answer]) {
+        for body in encode_answers(id, answers) {
+            // A receiver that is gone means that the connection is.
+            let _ = self.replies.send(body).await;
+        }
     }
 }
