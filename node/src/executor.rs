@@ -175,6 +175,13 @@ impl Executor {
         self.workers[free.unwrap_or(turn % count)].spawn(task)
     }
 
+    /// Runs a task on each worker, made for its number.
+    pub fn spawn_on_each<F: Future<Output = ()> + Send + 'static>(&self, task: impl Fn(usize) -> F) {
+        for (number, worker) in self.workers.iter().enumerate() {
+            worker.spawn(task(number));
+        }
+    }
+
     /// Runs a task on the thread that gives way to all others.
     pub fn spawn_aside<F>(&self, task: F) -> JoinHandle<F::Output>
     where

@@ -26,6 +26,7 @@ use crate::dispatch::blocking::tend;
 use crate::dispatch::{functions, track};
 use crate::env::Clock;
 use crate::executor::{Executor, blocking, worker_number};
+use crate::net::connection::round;
 use crate::net::forward;
 use crate::net::http::Door;
 use crate::net::listener::Entrance;
@@ -178,6 +179,7 @@ async fn live(
     tasks.spawn(limit::run(Arc::clone(&node)));
     executor.spawn_aside(execute::run(Arc::clone(&node)));
     executor.spawn_aside(gather::run(Arc::clone(&node)));
+    executor.spawn_on_each(|worker| round::run(Arc::clone(&node), worker));
     executor.spawn(expire::run(Arc::clone(&node)));
     executor.spawn(tend::run(Arc::clone(&node)));
     tasks.spawn(track::guard(Arc::clone(&node)));

@@ -37,6 +37,7 @@ mod promises;
 mod pubsub;
 mod reform;
 mod rolling;
+mod rounds;
 mod scripts;
 mod settings;
 mod several_slots;

@@ -13,8 +13,8 @@
 use std::ops::Range;
 
 use korum_protocol::command::{CommandId, lookup};
-use korum_protocol::id::Position;
-use korum_protocol::map::{PartitionId, Row, View};
+use korum_protocol::id::{NodeId, Position};
+use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{ReplyWriter, Short};
 use smallvec::SmallVec;
@@ -55,7 +55,7 @@ pub fn places_here(
 fn find(request: &Short<'_>, node: &Node, view: &View) -> Result<(PartitionId, HashPosition), PartitionId> {
     let (store, id) = (node.store(), view.partition_of_slot(slot_of(request.key)));
     if !store.is_served(id) {
-        near::fetch(view.row(id), size_of::<Row>());
+        near::fetch(&view.row(id).primary, size_of::<Option<NodeId>>());
         return Err(id);
     }
     // It comes while the next keys are hashed.

@@ -1,12 +1,14 @@
 //! One client connection.
 //!
-//! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `talk` reads and writes.
+//! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `talk` reads and writes; while
+//! nothing has to be waited for, `round` does both for all connections of a worker together.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that has been idle for a second or two holds no buffers; it needs no timer for that, since somebody looks
 //! at all of them once a second. A client that does not read its replies holds at most one
 //! batch of them: nothing more is read from it before they are written.
 
+pub mod round;
 mod take;
 mod talk;
 
@@ -20,7 +22,8 @@ use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
-use super::ahead::{Ahead, WORTH_IT};
+use self::round::Seat;
+use super::ahead::Ahead;
 use super::clients::{Client, Flag, Place};
 use super::intake::Turn;
 use super::measure::{Measure, note_late};
@@ -64,10 +67,35 @@ pub struct Connection {
     turn: Option<Turn>,
     ahead: Ahead,
     pub(super) output: Rope,
-    pub(super) batch: Batch,
+    pub(super) batch: Box<Batch>,
     pub(super) commands_max: usize,
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,
+}
+
+/// What a connection has to do next.
+enum Due {
+    /// Wait for requests.
+    Read,
+    /// See why it was woken.
+    Look,
+    /// Run what has come.
+    Run,
+    /// Wait for what a batch depends on, answer it, and do what comes after it.
+    Answer(Taken),
+    /// Write replies; nothing else is under way.
+    Write,
+    /// Close.
+    End,
+}
+
+/// What was taken of the input as a batch.
+struct Taken {
+    /// Bytes.
+    consumed: usize,
+    after: After,
+    /// A look at the clock after the last of it was executed.
+    done_at: Tick,
 }
 
 /// What comes after a batch.
@@ -108,7 +136,7 @@ impl Connection {
             place.client.set_user(&user.name);
         }
         let limits = RequestLimits { bulk_bytes: node.live.proto_max_bulk_len(), ..RequestLimits::default() };
-        let mut connection = Self {
+        let connection = Box::new(Self {
             parser: RequestParser::new(limits),
             input: BytesMut::new(),
             turn: None,
@@ -116,91 +144,106 @@ impl Connection {
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
             heard_bytes: 0,
-            batch: Batch::new(random()),
+            batch: Box::new(Batch::new(random())),
             node,
             socket,
             place,
             session,
-        };
+        });
         // The client is gone, or the socket failed: either way there is nobody to tell.
         let _ = connection.run().await;
     }
 
-    async fn run(&mut self) -> io::Result<()> {
+    async fn run(mut self: Box<Self>) -> io::Result<()> {
+        let seat = Seat::new(&self.node.rounds, worker_number(), Arc::clone(&self.place.client));
+        let mut due = Due::Read;
         loop {
-            let (consumed, after, mut done_at) = self.take_batch();
-            if !self.batch.is_empty() {
-                let stats = self.node.stats.of(worker_number());
-                stats.add_own(Counter::Commands, self.batch.len() as u64);
-                stats.add_own(Counter::InRows, self.batch.short_len() as u64);
-                if self.batch.len() >= WORTH_IT {
-                    self.node.rounds.join(worker_number(), []);
-                    self.node.rounds.others(worker_number(), self.node.store()).await;
-                    // The lease is looked at behind every pause: nothing comes between that and the answer.
-                    done_at = self.node.clock().now();
-                }
-                if !self.answer_short(done_at) {
-                    let input = std::mem::take(&mut self.input);
-                    self.answer_batch(&input, done_at).await;
-                    self.input = input;
-                }
-            }
-            self.input.advance(consumed);
-            if consumed > 0 {
-                self.end_turn();
-            }
-            let mut used = consumed;
-            match after {
-                After::Alone(spec, length) => {
-                    let request = self.input.split_to(length).freeze();
-                    // It may wait for any time.
-                    self.end_turn();
-                    Box::pin(self.run_alone(spec, &request)).await;
-                    used += length;
-                }
-                After::Large(spec, length) => {
-                    // Its own replies, and those of its slices, begin with an empty buffer.
-                    self.write().await?;
-                    let request = self.input.split_to(length).freeze();
-                    Box::pin(self.run_large(spec, request)).await;
-                    self.end_turn();
-                    used += length;
-                }
-                After::Paused | After::Close => self.turn = None,
-                After::Continue => {}
-            }
-            if used > consumed {
-                // It may have waited for long: its silence begins with the answer.
-                self.place.client.heard(self.node.clock().now());
-            }
-            self.write().await?;
-            if matches!(after, After::Close) || self.session.closing || self.place.client.is_killed() {
-                // TLS has a last word, for which a client that reads nothing may leave no room.
-                let parting = tokio::time::timeout(PARTING, self.socket.shutdown());
-                return parting.await.unwrap_or(Ok(()));
-            }
-            match after {
-                After::Paused => tokio::select! {
-                    () = self.node.clients.pause_over(self.node.clock()) => {}
-                    () = self.place.client.killed() => {}
-                },
-                After::Continue if used == 0 || self.input.is_empty() => {
-                    if !self.read().await? {
-                        return Ok(());
-                    }
-                    self.join_round().await;
-                }
-                After::Continue | After::Alone(..) | After::Large(..) | After::Close => {}
+            match due {
+                Due::Read if self.is_at_rest() => (self, due) = seat.sit(self).await,
+                Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
+                Due::Look => due = if self.is_silent_for_too_long() { Due::End } else { Due::Read },
+                Due::Run if self.place.client.is_killed() => return Ok(()),
+                Due::Run => due = Due::Answer(self.take_batch(self.node.clock().now())),
+                Due::Answer(taken) => due = self.answer(taken).await?,
+                Due::Write => due = if self.reply().await? { Due::Read } else { Due::End },
+                Due::End => return Ok(()),
             }
         }
     }
 
-    /// As [`Self::answer_batch`], if nothing but short requests has run and nothing has to be waited for; else false.
-    fn answer_short(&mut self, done_at: Tick) -> bool {
-        let is_done = self.batch.is_short() && self.batch.is_settled(&self.node, done_at);
+    /// Answers a batch, and runs what has ended it.
+    async fn answer(&mut self, Taken { consumed, after, .. }: Taken) -> io::Result<Due> {
+        if !self.batch.is_empty() {
+            let input = std::mem::take(&mut self.input);
+            // Other tasks may have run since: the lease is looked at behind every pause.
+            self.answer_batch(&input, self.node.clock().now()).await;
+            self.input = input;
+        }
+        self.input.advance(consumed);
+        if consumed > 0 {
+            self.end_turn();
+        }
+        let mut used = consumed;
+        match after {
+            After::Alone(spec, length) => {
+                let request = self.input.split_to(length).freeze();
+                // It may wait for any time.
+                self.end_turn();
+                Box::pin(self.run_alone(spec, &request)).await;
+                used += length;
+            }
+            After::Large(spec, length) => {
+                // Its own replies, and those of its slices, begin with an empty buffer.
+                self.write().await?;
+                let request = self.input.split_to(length).freeze();
+                Box::pin(self.run_large(spec, request)).await;
+                self.end_turn();
+                used += length;
+            }
+            After::Paused | After::Close => self.turn = None,
+            After::Continue => {}
+        }
+        if used > consumed {
+            // It may have waited for long: its silence begins with the answer.
+            self.place.client.heard(self.node.clock().now());
+        }
+        self.session.closing |= matches!(after, After::Close);
+        if !self.reply().await? {
+            return Ok(Due::End);
+        }
+        match after {
+            After::Paused => tokio::select! {
+                () = self.node.clients.pause_over(self.node.clock()) => {}
+                () = self.place.client.killed() => {}
+            },
+            After::Continue if used == 0 || self.input.is_empty() => return Ok(Due::Read),
+            After::Continue | After::Alone(..) | After::Large(..) | After::Close => {}
+        }
+        Ok(Due::Run)
+    }
+
+    /// Writes the replies. False if they were the last.
+    async fn reply(&mut self) -> io::Result<bool> {
+        self.write().await?;
+        let is_last = self.session.closing || self.place.client.is_killed();
+        if is_last {
+            // TLS has a last word, for which a client that reads nothing may leave no room.
+            tokio::time::timeout(PARTING, self.socket.shutdown()).await.unwrap_or(Ok(()))?;
+        }
+        Ok(!is_last)
+    }
+
+    /// Moves the replies of a batch to the output buffer, if it is all of the input and nothing has to be waited for or
+    /// put together; else false, with nothing done.
+    fn answer_at_once(&mut self, taken: &Taken) -> bool {
+        let is_done = matches!(taken.after, After::Continue)
+            && taken.consumed == self.input.len()
+            && (self.batch.is_short() || self.batch.is_plain() && !self.batch.has_published())
+            && self.batch.is_settled(&self.node, taken.done_at);
         if is_done {
             self.note_batch();
             self.take_plain_replies();
+            self.input.clear();
         }
         is_done
     }
@@ -212,6 +255,13 @@ impl Connection {
     }
 
     fn take_plain_replies(&mut self) {
+        if !self.batch.is_short() {
+            let stats = self.node.stats.of(worker_number());
+            for (command, reply) in self.batch.plain_errors() {
+                stats.add_error_reply(reply);
+                self.batch.count_error(command, &stats.commands);
+            }
+        }
         std::mem::swap(&mut self.output, self.batch.plain_mut());
         self.pace();
     }
@@ -233,14 +283,10 @@ impl Connection {
             });
         }
         self.note_batch();
-        let stats = self.node.stats.of(worker_number());
         if self.batch.is_plain() {
-            for (command, reply) in self.batch.plain_errors() {
-                stats.add_error_reply(reply);
-                self.batch.count_error(command, &stats.commands);
-            }
             return self.take_plain_replies();
         }
+        let stats = self.node.stats.of(worker_number());
         let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
         self.batch.assemble_telling(
             &mut self.output,

@@ -148,9 +148,7 @@ impl Connection {
     pub(super) async fn make_room(&mut self) -> usize {
         let (wanted, spare) = (self.parser.wanted(), self.input.capacity() - self.input.len());
         if wanted <= READ_BYTES {
-            // From the front again, which is still in the processor's caches.
-            let is_rewound = self.input.is_empty() && self.input.try_reclaim(spare.max(READ_BYTES / 8) + 1);
-            if !is_rewound && spare < READ_BYTES / 8 {
+            if !self.rewind() {
                 self.grow(READ_BYTES).await;
             }
             return READ_BYTES_MAX;
@@ -167,6 +165,15 @@ impl Connection {
         self.place.client.set_buffers(touched, 0);
         // Nothing of the next request: the buffer may be kept as the value.
         wanted.min(READ_BYTES_MAX)
+    }
+
+    /// Has an empty input buffer filled from its front again, which is still in the processor's caches. False if it has
+    /// too little room for a read.
+    #[inline]
+    pub(super) fn rewind(&mut self) -> bool {
+        let spare = self.input.capacity() - self.input.len();
+        self.input.is_empty() && self.input.try_reclaim(spare.max(READ_BYTES / 8) + 1)
+            || spare >= READ_BYTES / 8
     }
 
     /// Makes room for `more` bytes. What is there is moved a little at a time.

@@ -15,7 +15,6 @@ pub mod clients;
 pub mod client;
 mod wake;
 mod ahead;
-pub mod round;
 pub mod outbox;
 pub mod hoard;
 pub mod pubsub;

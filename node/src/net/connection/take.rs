@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use korum_protocol::command::resolve::find;
 use korum_protocol::command::{CommandId, CommandSpec, ResolveError, resolve};
-use korum_protocol::map::View;
+use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::Args;
 
-use super::{After, Connection};
+use super::{After, Connection, Taken};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
@@ -23,6 +23,7 @@ use crate::net::ahead::{Next, WORTH_IT, short_requests};
 use crate::net::clients::Flag;
 use crate::net::measure::Measure;
 use crate::net::session::ReplyMode;
+use crate::store::HashPosition;
 
 /// A request of so many bytes is a batch of its own, and its buffer may be kept as the value in it.
 const LARGE_REQUEST_BYTES: usize = 1 << 20;
@@ -44,42 +45,25 @@ enum Fate {
 }
 
 impl Connection {
-    /// Parses what has come, and lets the other connections of the thread do so too before it runs.
-    pub(super) async fn join_round(&mut self) {
-        let thread = worker_number();
-        if self.joins_round(thread) {
-            self.node.rounds.others(thread, self.node.store()).await;
-        }
-    }
-
-    fn joins_round(&mut self, thread: usize) -> bool {
+    /// Adds where the keys of the requests that have come stand, unless those are a row, which is worth it alone.
+    pub(super) fn name_keys(&mut self, view: &View, keys: &mut Vec<(PartitionId, HashPosition)>) {
         let mut requests = short::Requests::new();
         short_requests(&self.input, 0, WORTH_IT, &mut requests);
-        if requests.len() >= WORTH_IT {
-            return false;
-        }
-        let view = self.node.view_guard();
         // Where the keys of other databases stand is known only when they run.
-        let is_known = self.session.database == 0;
+        if requests.len() >= WORTH_IT || self.session.database != 0 {
+            return;
+        }
         if !requests.is_empty() {
-            let places = is_known.then(|| short::places_here(&requests, &self.node, &view));
-            self.node.rounds.join(thread, places.into_iter().flatten());
-            return true;
+            return keys.extend(short::places_here(&requests, &self.node, view));
         }
-        if self.ahead.is_empty() {
-            self.ahead.parse(&mut self.parser, &self.input);
+        self.ahead.parse(&mut self.parser, &self.input);
+        if !self.ahead.is_row() {
+            keys.extend(self.ahead.keys(&self.input, view, &self.node));
         }
-        if !self.ahead.is_fresh() || self.ahead.is_row() {
-            return false;
-        }
-        let keys = self.ahead.keys(&self.input, &view, &self.node);
-        self.node.rounds.join(thread, keys.filter(|_| is_known));
-        true
     }
 
-    /// Runs what is in the input buffer, as far as it goes at once. Gives the bytes used, and when it had run.
-    pub(super) fn take_batch(&mut self) -> (usize, After, Tick) {
-        let began = self.node.clock().now();
+    /// Runs what is in the input buffer, as far as it goes at once. `began`: a look at the clock a moment ago.
+    pub(super) fn take_batch(&mut self, began: Tick) -> Taken {
         self.batch.begin_at(&self.node, began);
         // One that sends its request byte by byte is silent.
         let has_come = self.input.len();
@@ -92,7 +76,7 @@ impl Connection {
         self.place.client.set_buffers(self.input.len(), 0);
         let view = self.node.view_guard();
         if !self.session.keep_up(&view.users) {
-            return (0, After::Close, began);
+            return Taken { consumed: 0, after: After::Close, done_at: began };
         }
         let (mut parser, input) = (std::mem::take(&mut self.parser), std::mem::take(&mut self.input));
         let mut ahead = std::mem::take(&mut self.ahead);
@@ -183,11 +167,14 @@ impl Connection {
                 None => self.place.client.heard(now),
             }
             self.count_calls(now.since(began));
+            let stats = self.node.stats.of(worker_number());
+            stats.add_own(Counter::Commands, self.batch.len() as u64);
+            stats.add_own(Counter::InRows, self.batch.short_len() as u64);
         }
         // What was not taken is parsed again.
         ahead.forget(&mut parser);
         (self.parser, self.input, self.ahead) = (parser, input, ahead);
-        (start, after, now)
+        Taken { consumed: start, after, done_at: now }
     }
 
     /// Runs one request of the batch, or leaves it for what comes after. `found`: its command, if that is known.

@@ -4,12 +4,14 @@
 //! Not here: what is read and written (`connection`), room for large requests (`large`), messages of channels (`pubsub`).
 
 use std::io;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 
-use bytes::{BufMut, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncReadExt;
 
-use super::{Connection, READ_BYTES};
+use super::{Connection, Due, READ_BYTES};
 use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::client::{BUFFERS_KEPT, Rest};
@@ -18,7 +20,7 @@ use crate::net::intake::{LONG_REQUEST_BYTES, Turn};
 use crate::net::large::write_all;
 
 /// A buffer that has grown beyond this is given back when it is empty.
-const KEPT_BUFFER_BYTES: usize = 64 << 10;
+pub(super) const KEPT_BUFFER_BYTES: usize = 64 << 10;
 
 /// What ended the wait for the client.
 enum Heard {
@@ -49,30 +51,87 @@ impl Connection {
 
     /// Writes what is in the output buffer.
     pub(in crate::net) async fn write_out(&mut self) -> io::Result<()> {
-        if !self.output.is_empty() {
-            let stats = self.node.stats.of(worker_number());
-            stats.add_own(Counter::Writes, 1);
-            stats.add_own(Counter::BytesOut, self.output.len() as u64);
-            self.place.client.set_buffers(self.input.len(), self.output.len());
-            if self.output.is_flat() {
-                let bytes = self.output.copied();
-                let taken = if bytes.len() <= KEPT_BUFFER_BYTES { self.socket.offer(bytes)? } else { 0 };
-                if taken < bytes.len() {
-                    Box::pin(write_all(&mut self.socket, &self.place.client, &bytes[taken..])).await?;
-                }
-            } else {
-                Box::pin(self.write_pieces()).await?;
-            }
-            self.place.client.set_buffers(self.input.len(), 0);
-            self.output.clear();
+        if self.write_at_once()? {
+            return Ok(());
         }
+        let bytes = self.output.len();
+        self.place.client.set_buffers(self.input.len(), bytes);
+        if self.output.is_flat() {
+            Box::pin(write_all(&mut self.socket, &self.place.client, self.output.copied())).await?;
+        } else {
+            Box::pin(self.write_pieces()).await?;
+        }
+        self.end_write(bytes);
+        Ok(())
+    }
+
+    /// The same, as far as the socket takes it without waiting; false if something is left.
+    #[inline]
+    pub(super) fn write_at_once(&mut self) -> io::Result<bool> {
+        let bytes = self.output.len();
+        if bytes > KEPT_BUFFER_BYTES || !self.output.is_flat() {
+            return Ok(false);
+        }
+        let taken = if bytes == 0 { 0 } else { self.socket.offer(self.output.copied())? };
+        if taken == bytes {
+            self.end_write(bytes);
+        } else {
+            self.node.stats.of(worker_number()).add_own(Counter::BytesOut, taken as u64);
+            self.output.copied_mut().advance(taken);
+        }
+        Ok(taken == bytes)
+    }
+
+    /// All of the output buffer was written: so many bytes.
+    #[inline]
+    fn end_write(&mut self, bytes: usize) {
+        let stats = self.node.stats.of(worker_number());
+        stats.add_own(Counter::Writes, (bytes > 0).into());
+        stats.add_own(Counter::BytesOut, bytes as u64);
+        self.place.client.set_buffers(self.input.len(), 0);
+        self.output.clear();
         if self.output.capacity() > KEPT_BUFFER_BYTES {
             self.node.discard([std::mem::take(&mut self.output).into_bytes()].into_iter().collect());
         }
         if self.input.is_empty() && self.input.capacity() > KEPT_BUFFER_BYTES {
             self.input = BytesMut::new();
         }
-        Ok(())
+    }
+
+    /// Is nothing to be done but to wait for the next request, with a buffer for it?
+    #[inline]
+    pub(super) fn is_at_rest(&self) -> bool {
+        let client = &self.place.client;
+        let is_needed = client.is_killed() || client.has_messages() || self.listens();
+        self.input.is_empty() && self.input.capacity() > 0 && self.turn.is_none() && !is_needed
+    }
+
+    /// Reads what has come to a connection that is at rest; if there is nothing, `bell` is woken when there is.
+    #[inline]
+    pub(super) fn poll_request(&mut self, bell: &Waker) -> Poll<Due> {
+        if !self.rewind() {
+            self.input.reserve(READ_BYTES);
+        }
+        let read = pin!(self.socket.read_buf(&mut self.input)).poll(&mut Context::from_waker(bell));
+        self.place.client.set_rest(if read.is_pending() { Rest::WithBuffers } else { Rest::Not });
+        read.map(|read| match read {
+            Ok(0) | Err(_) => Due::End,
+            Ok(count) => {
+                self.count_read(count);
+                Due::Run
+            }
+        })
+    }
+
+    /// It does not wait for its client any more.
+    pub(super) fn rise(&self) {
+        self.place.client.set_rest(Rest::Not);
+    }
+
+    fn count_read(&self, bytes: usize) {
+        let stats = self.node.stats.of(worker_number());
+        stats.add_own(Counter::Reads, 1);
+        stats.add_own(Counter::BytesIn, bytes as u64);
     }
 
     /// Waits for more input. False when the client has closed, or is to be closed.
@@ -110,9 +169,7 @@ impl Connection {
                     self.make_room().await;
                 }
                 Heard::Bytes(count) => {
-                    let stats = self.node.stats.of(worker_number());
-                    stats.add_own(Counter::Reads, 1);
-                    stats.add_own(Counter::BytesIn, count as u64);
+                    self.count_read(count);
                     if count > READ_BYTES {
                         tokio::task::yield_now().await;
                     }
@@ -173,9 +230,11 @@ impl Connection {
 
     /// It has begun to listen or to watch while its user changed, so that nobody has asked the new rules.
     fn was_overtaken(&self) -> bool {
-        let client = &self.place.client;
-        let listens = client.has_flag(Flag::Subscribed) || client.has_flag(Flag::Monitor);
-        listens && !self.session.is_up_to_date(&self.node.view_guard().users)
+        self.listens() && !self.session.is_up_to_date(&self.node.view_guard().users)
+    }
+
+    fn listens(&self) -> bool {
+        self.place.client.has_flag(Flag::Subscribed) || self.place.client.has_flag(Flag::Monitor)
     }
 
     /// Waits until the client has sent something, or the connection is woken.
@@ -214,7 +273,7 @@ impl Connection {
 
     /// Is the connection to be closed since its client has been silent for too long? One that has been for a while
     /// gives its buffers back.
-    fn is_silent_for_too_long(&mut self) -> bool {
+    pub(super) fn is_silent_for_too_long(&mut self) -> bool {
         let client = &self.place.client;
         let silent = self.node.clock().now().since(client.last_used());
         // Those who listen may be silent for as long as they like.
