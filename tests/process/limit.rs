@@ -563,18 +563,9 @@ fn while_others_write(cluster: &Cluster, more: &[&str], work: impl FnOnce()) -> 
             }
             longest
         });
-        // Also when it panics.
-        let done = Done(&is_done);
+        let done = wait::Ends(&is_done);
         work();
         drop(done);
         others.join().expect("others write")
     })
-}
-
-struct Done<'a>(&'a AtomicBool);
-
-impl Drop for Done<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }

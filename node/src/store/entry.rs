@@ -1,6 +1,7 @@
 //! One key with its value, deadline and access mark, in as little memory as is simple.
 //!
-//! For: the packed form of an entry, reading it ([`EntryRef`]) and writing it (`Draft`).
+//! For: the packed form of an entry, reading it ([`EntryRef`]) and writing it (`Draft`): one topic, since both
+//! know every byte of that form.
 //! Not here: where it lies (`arena`), the bytes of its value (`inline`), what is too long for it (`wide`), accounts over
 //! entries (`segment`).
 //!
