@@ -43,13 +43,18 @@ pub struct Load {
 }
 
 impl Load {
-    /// The figures of this moment; takes each partition's lock once.
+    /// The figures of this moment; takes each partition's lock for a look or two.
     #[must_use]
     pub fn of(node: &Node) -> Self {
         let (view, mut sizes) = (node.view(), Vec::new());
-        for (partition, Measures { keys, entry_bytes, sequence, .. }) in node.store().measures() {
+        for (partition, Measures { keys, sequence, .. }) in node.store().measures() {
             if keys > 0 && view.row(partition).primary == Some(node.id()) {
-                sizes.push(Size { partition, keys, bytes: entry_bytes, changes: sequence });
+                sizes.push(Size {
+                    partition,
+                    keys,
+                    bytes: node.store().entry_bytes(partition),
+                    changes: sequence,
+                });
             }
         }
         let totals = node.stats.totals();

@@ -31,6 +31,7 @@ pub(super) struct Line {
 struct Notice {
     /// As they were when it began.
     measures: Measures,
+    entry_bytes: usize,
     errands: Vec<Errand>,
 }
 
@@ -73,7 +74,8 @@ impl Store {
         let line = self.line(id).get_or_init(Box::default);
         let mut notice = line.notice();
         let mut held = self.lock(id);
-        *notice = Some(Notice { measures: held.measures(), errands: Vec::new() });
+        let (measures, entry_bytes) = (held.measures(), held.keyspace.entry_bytes());
+        *notice = Some(Notice { measures, entry_bytes, errands: Vec::new() });
         drop(notice);
         let outcome = work(&mut held);
         let errands = line.notice().take().into_iter().flat_map(|notice| notice.errands);
@@ -103,13 +105,22 @@ impl Store {
 
     /// How large each partition is; of one that is held for long, how large it was before.
     pub fn measures(&self) -> impl Iterator<Item = (PartitionId, Measures)> {
-        (0..self.len()).map(|id| id as PartitionId).map(|id| {
-            let notice = self.line(id).get().map(|line| line.notice());
-            match notice.as_deref() {
-                Some(Some(notice)) => (id, notice.measures),
-                Some(None) | None => (id, self.lock(id).measures()),
-            }
-        })
+        let all = (0..self.len()).map(|id| id as PartitionId);
+        all.map(|id| (id, self.read(id, Partition::measures, |notice| notice.measures)))
+    }
+
+    /// The same for the bytes of one partition's entries without their tables, which takes a look at each segment.
+    #[must_use]
+    pub fn entry_bytes(&self, id: PartitionId) -> usize {
+        self.read(id, |partition| partition.keyspace.entry_bytes(), |notice| notice.entry_bytes)
+    }
+
+    fn read<T>(&self, id: PartitionId, present: fn(&Partition) -> T, noted: fn(&Notice) -> T) -> T {
+        let notice = self.line(id).get().map(|line| line.notice());
+        match notice.as_deref() {
+            Some(Some(notice)) => noted(notice),
+            Some(None) | None => present(&self.lock(id)),
+        }
     }
 }
 

@@ -32,9 +32,7 @@ pub struct Partition {
 pub struct Measures {
     /// Keys of all databases, expired or not.
     pub keys: usize,
-    /// Memory of its entries, bytes.
-    pub entry_bytes: usize,
-    /// The same with their tables.
+    /// Memory of its entries with their tables, bytes.
     pub data_bytes: usize,
     /// Memory of its backlog, bytes.
     pub backlog_bytes: usize,
@@ -83,7 +81,6 @@ impl Partition {
     pub(super) fn measures(&self) -> Measures {
         Measures {
             keys: self.keyspace.visible_len(),
-            entry_bytes: self.keyspace.entry_bytes(),
             data_bytes: self.keyspace.memory_bytes(),
             backlog_bytes: self.history.memory_bytes(),
             served: self.keyspace.served.len(),
