@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::Cluster;
-use korum_tests::harness::resp::{Connection, Reply, encode};
+use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::wait::Ends;
 use korum_tests::harness::{alone, wait};
 
@@ -31,10 +31,6 @@ fn patient(cluster: &Cluster, node: usize) -> Connection {
 
 fn words(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(Vec::from).collect()
-}
-
-fn request(line: &str) -> Vec<u8> {
-    encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
 }
 
 #[test]

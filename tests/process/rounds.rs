@@ -1,13 +1,13 @@
 //! Many connections of one worker whose requests come at the same moment: each gets its own replies, in its order.
 
 use korum_tests::harness::cluster::Cluster;
-use korum_tests::harness::resp::{Connection, encode};
+use korum_tests::harness::resp::{Connection, request};
 
 /// More than one round takes.
 const CONNECTIONS: usize = 200;
 
 fn requests(lines: &[&str]) -> Vec<u8> {
-    lines.iter().flat_map(|line| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())).collect()
+    lines.iter().flat_map(|line| request(line)).collect()
 }
 
 fn bulk(text: &str) -> String {

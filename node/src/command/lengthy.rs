@@ -135,7 +135,9 @@ impl Prospect<'_> {
                 Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => return false,
                 KorumEval | KorumEvalRo | KorumFCall | KorumFCallRo => return false,
                 Select => {
-                    names = names.select(&args[1]).map_or(names.with(names.database()), |it| names.with(it));
+                    if let Ok(database) = names.select(&args[1]) {
+                        names = names.with(database);
+                    }
                     None
                 }
                 KorumExec | KorumExecRo => None,

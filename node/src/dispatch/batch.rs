@@ -1,9 +1,9 @@
 //! The commands of one read buffer, executed together and answered in order.
 //!
-//! For: running what can run here at once, without an await and without an allocation for a command;
+//! For: the replies of what has run here at once, without an await and without an allocation for a command;
 //! remembering what has to run elsewhere or later as tasks.
-//! Not here: a command under its partition's lock (`local`), waiting (`finish`), putting the answer together (`assemble`),
-//! splitting (`split`), what other nodes send (`forwarded`).
+//! Not here: where a command runs (`place`), a command under its partition's lock (`local`), waiting (`finish`), putting
+//! the answer together (`assemble`), splitting (`split`), what other nodes send (`forwarded`).
 //!
 //! A command's reply stands in `out` from its start to the next command's start. A task's reply is
 //! put in at the task's place, or combined with the others of its command.
@@ -11,11 +11,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use korum_protocol::command::{CommandSpec, Flags, key_positions};
+use korum_protocol::command::{CommandSpec, Flags};
 use korum_protocol::id::Incarnation;
-use korum_protocol::limits::KEY_BYTES_MAX;
-use korum_protocol::map::{PartitionId, View};
-use korum_protocol::placement::slot::slot_of;
+use korum_protocol::map::PartitionId;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 use rand::RngExt;
@@ -23,13 +21,12 @@ use rand::RngExt;
 use super::blocking::park::{Outcome, Parking};
 use super::caller::Caller;
 use super::means::Means;
-use super::parts::{Combine, CommandReply, Counted, Failure, Into, Operation, Task, TaskRequest, TaskState};
+use super::notable;
+use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
-use super::route::{NOT_SERVED, Port, Route, route};
 use super::turn::{Patron, Wanted};
-use super::{execute, notable, split};
 use crate::admin::stats::Counter;
-use crate::command::{Call, Later, Looks, Names, key};
+use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
 use crate::executor::worker_number;
@@ -37,7 +34,6 @@ use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::replication::primary::Waits;
 use crate::store::line::Turn;
-use crate::store::partition::Role;
 use crate::store::{Keyspace, Source};
 
 pub(super) const KEY_TOO_LONG: &str = "ERR the key is too long; keys have at most 16 MB";
@@ -277,143 +273,6 @@ impl Batch {
         ReplyWriter::holding(&mut self.out, version)
     }
 
-    /// Runs the opened command, which is plain and has its key in this slot.
-    pub fn run_plain(
-        &mut self,
-        node: &Node,
-        view: &View,
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-        caller: Caller,
-        slot: u16,
-    ) {
-        self.place(node, view, spec, args, caller, [slot]);
-    }
-
-    /// Runs the opened command if it is about keys. False if it is not.
-    pub fn run(
-        &mut self,
-        node: &Node,
-        view: &View,
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-        caller: Caller,
-    ) -> bool {
-        if spec.first_key == 1 && spec.last_key == 1 && !spec.flags.contains(Flags::MOVABLEKEYS) {
-            if args[1].len() > KEY_BYTES_MAX {
-                self.reply(caller.version).error(KEY_TOO_LONG);
-                return true;
-            }
-            let slot = slot_of(&args[1]);
-            self.place(node, view, spec, args, caller, [slot]);
-            return true;
-        }
-        if key::is_debug_object(spec, args) {
-            self.place(node, view, spec, args, caller, [slot_of(&args[2])]);
-            return true;
-        }
-        let Ok(keys) = key_positions(spec, args) else {
-            self.refuse(node, spec, args, caller);
-            return true;
-        };
-        if keys.clone().next().is_none() {
-            let needs_keys = !spec.keys.is_empty() && !spec.flags.contains(Flags::NO_MANDATORY_KEYS);
-            if needs_keys {
-                self.refuse(node, spec, args, caller);
-            }
-            return needs_keys;
-        }
-        if keys.clone().any(|at| args[at].len() > KEY_BYTES_MAX) {
-            self.reply(caller.version).error(KEY_TOO_LONG);
-            return true;
-        }
-        let slots = keys.map(|at| slot_of(&args[at]));
-        let is_split = caller.port == Port::Client
-            && spec.flags.contains(Flags::SPLIT)
-            && matches!(route(view, node.id(), caller.port, slots.clone()), Route::CrossSlot);
-        if is_split {
-            split::split(self, node, view, spec, args, caller);
-        } else {
-            self.place(node, view, spec, args, caller, slots);
-        }
-        true
-    }
-
-    /// Answers a command whose keys cannot be found, in its own words: run on no keys at all, it comes upon what is
-    /// wrong with its arguments.
-    fn refuse(&mut self, node: &Node, spec: &'static CommandSpec, args: &Args<'_>, caller: Caller) {
-        let start = self.out.mark();
-        self.run_apart(node, args, caller, |call| execute::run(spec.id, call));
-        if self.out.copied_since(start).first() != Some(&b'-') {
-            self.out.truncate(start);
-            self.reply(caller.version).error("ERR Invalid arguments specified for command");
-        }
-    }
-
-    /// Runs the opened command where its slots are.
-    fn place(
-        &mut self,
-        node: &Node,
-        view: &View,
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-        caller: Caller,
-        slots: impl IntoIterator<Item = u16>,
-    ) {
-        match route(view, node.id(), caller.port, slots) {
-            Route::Here(partition) => {
-                if !self.execute(node, partition, spec, args, caller, Into::Out) {
-                    self.postpone(spec, partition, TaskRequest::Whole, false);
-                } else {
-                    self.put_off(spec, partition);
-                }
-            }
-            Route::Forward(_, partition) => self.postpone(spec, partition, TaskRequest::Whole, false),
-            Route::Elsewhere => {
-                self.last().failure = Some(Failure::Again);
-            }
-            Route::Moved(slot, _)
-                if self.read_copy(node, view.partition_of_slot(slot), spec, args, caller) =>
-            {
-                self.put_off(spec, view.partition_of_slot(slot));
-            }
-            Route::Moved(slot, primary) => {
-                let text = node.moved(view, slot, primary, caller.with_tls);
-                self.reply(caller.version).error(&text);
-            }
-            Route::CrossSlot => {
-                self.reply(caller.version).error("CROSSSLOT Keys in request don't hash to the same slot")
-            }
-            Route::Down(_) => self.reply(caller.version).error(NOT_SERVED),
-        }
-    }
-
-    /// Runs a command that only reads on this node's copy of a partition of another primary, for a caller who
-    /// takes what may be a little older. False, with nothing done, when that is not possible.
-    fn read_copy(
-        &mut self,
-        node: &Node,
-        id: PartitionId,
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-        caller: Caller,
-    ) -> bool {
-        if !caller.reads_copies || self.run.is_none() || !spec.flags.contains(Flags::READONLY) {
-            return false;
-        }
-        let Some(mut partition) = node.store().lock_unless_occupied(id) else { return false };
-        if !matches!(partition.role, Role::Replica { .. }) {
-            return false;
-        }
-        self.means.looks.prepare(spec, caller.marks_access);
-        let names = Names::of(&partition.keyspace.databases, caller);
-        let (effects, reply) =
-            (&mut Effects::read_only(), ReplyWriter::holding(&mut self.out, caller.version));
-        let mut call = self.means.call(node, *args, &names, &mut partition.keyspace, effects, reply);
-        execute::run(spec.id, &mut call);
-        true
-    }
-
     pub(super) fn last(&mut self) -> &mut CommandReply {
         self.commands.last_mut().expect("a command was opened")
     }
@@ -443,7 +302,7 @@ impl Batch {
     }
 
     /// Leaves a place for the reply of the command that has just run, if that is still to be written.
-    fn put_off(&mut self, spec: &'static CommandSpec, partition: PartitionId) {
+    pub(super) fn put_off(&mut self, spec: &'static CommandSpec, partition: PartitionId) {
         if self.means.later.is_some() {
             self.postpone(spec, partition, TaskRequest::Whole, false);
             self.take_reply(self.tasks.len() - 1, Rope::new());

@@ -2,7 +2,7 @@
 //!
 //! For: whether it may run now, running it under the lock, sending its effects to the copies, and noting what its answer
 //! waits for.
-//! Not here: where it belongs (`batch`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
+//! Not here: where it belongs (`place`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
 
 use korum_protocol::command::{CommandSpec, Flags};
 use korum_protocol::id::{Epoch, Position};

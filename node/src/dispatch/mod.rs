@@ -4,7 +4,7 @@
 //! 2. `admit`: may this connection run it now? `rights`: and its user, on these keys?
 //!    What is `plain` needs no closer look in most states of a connection.
 //! 3. `route`: where do its keys live?
-//! 4. `batch`: run it here at once (`local`), or leave a task; `split` takes multi-key commands apart.
+//! 4. `place`: run it here at once (`local`), or leave a task; `split` takes multi-key commands apart.
 //! 5. `finish`: wait once, for acknowledgements (`settle`) and for other nodes (`remote`); what is lengthy has its `turn`.
 //! 6. `assemble`: the replies, in request order; `count`: what was run, for the statistics.
 //!
@@ -25,6 +25,7 @@ pub mod execute;
 mod parts;
 mod means;
 pub mod batch;
+mod place;
 mod local;
 pub mod short;
 mod forwarded;

@@ -2,7 +2,7 @@
 //!
 //! For: turning a map, the slots of a command's keys and the port it came in at into a [`Route`].
 //! Not here: stores, sockets, clocks, reply bytes.
-//! Next: `batch` acts on it.
+//! Next: `place` acts on it.
 
 use korum_protocol::id::NodeId;
 use korum_protocol::map::{PartitionId, View};

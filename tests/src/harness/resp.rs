@@ -299,6 +299,12 @@ pub fn encode(arguments: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
+/// The same for a line of words.
+#[must_use]
+pub fn request(line: &str) -> Vec<u8> {
+    encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
 fn bad(line: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("not a RESP reply: {line:?}"))
 }
