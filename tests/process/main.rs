@@ -36,6 +36,7 @@ mod ports;
 mod promises;
 mod pubsub;
 mod reform;
+mod relay;
 mod rolling;
 mod rounds;
 mod scripts;

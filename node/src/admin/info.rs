@@ -376,6 +376,7 @@ fn korum(it: &InfoSnapshot, fields: &mut Fields) {
     fields.put("streamed_bytes", state.streamed_bytes);
     fields.put("streaming_bytes_per_second", state.streaming_bytes_per_second);
     fields.put("commands_in_rows", totals.get(Counter::InRows));
+    fields.put("commands_relayed", totals.get(Counter::Relayed));
     fields.put("commands_forwarded", totals.get(Counter::Forwarded));
     fields.put("commands_redirected", totals.get(Counter::Redirected));
     fields.put("commands_rejected", totals.get(Counter::Rejected));

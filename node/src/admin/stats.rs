@@ -21,6 +21,8 @@ pub enum Counter {
     Commands,
     /// Those of them that ran in rows (`dispatch::short`).
     InRows,
+    /// Those of them that a relay has answered (`net::connection::relay`).
+    Relayed,
     /// Connections accepted.
     Connections,
     /// Connections refused because there were too many.

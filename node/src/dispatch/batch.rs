@@ -21,7 +21,7 @@ use rand::RngExt;
 use super::blocking::park::{Outcome, Parking};
 use super::caller::Caller;
 use super::means::Means;
-use super::notable;
+use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::turn::{Patron, Wanted};
@@ -71,8 +71,7 @@ pub struct Batch {
     pub(super) late: Vec<(usize, Duration)>,
     /// Commands that ran in rows (`short`): their replies are where they belong, and no errors.
     pub(super) short: usize,
-    /// Commands until one is counted by its keys.
-    pub(super) until_sampled: u32,
+    pub(super) sampler: Sampler,
     /// A command asked for the weaker promise.
     has_async: bool,
     /// It has waited for so long that it does not wait for credit any more.
@@ -89,7 +88,7 @@ impl Batch {
     /// An empty batch.
     #[must_use]
     pub fn new(mut random: Random) -> Self {
-        let until_sampled = notable::gap(&mut random);
+        let sampler = Sampler::new(&mut random);
         Self {
             out: Rope::new(),
             commands: Vec::new(),
@@ -117,7 +116,7 @@ impl Batch {
             patron: None,
             late: Vec::new(),
             short: 0,
-            until_sampled,
+            sampler,
             has_async: false,
             is_overdue: false,
             run: None,

@@ -99,7 +99,7 @@ impl Batch {
             self.block(id);
             return false;
         }
-        if self.is_sampled() {
+        if self.sampler.is_due(&mut self.means.random) {
             notable::note_keys(node, spec, args, caller.database);
         }
         if self.effects.has_garbage() {

@@ -8,6 +8,7 @@
 //! 5. `finish`: wait once, for acknowledgements (`settle`) and for other nodes (`remote`); what is lengthy has its `turn`.
 //! 6. `assemble`: the replies, in request order; `count`: what was run, for the statistics.
 //!
+//! `GET` and `SET` of short strings run in rows (`short`); the `GET`s of many clients at once in a `glance`.
 //! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`,
 //! `SHUTDOWN` by `stop`, those that wait for something to come by `blocking`); those that speak for the whole cluster
 //! on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases`, `KEYS` by `keys`, which keys stand
@@ -28,6 +29,7 @@ pub mod batch;
 mod place;
 mod local;
 pub mod short;
+pub mod glance;
 mod forwarded;
 mod split;
 pub mod slices;

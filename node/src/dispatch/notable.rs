@@ -34,21 +34,23 @@ const KEYS_AT_ONCE: f64 = 20_000.0;
 /// Partitions that are asked in one go at most.
 const PARTITIONS_AT_ONCE: usize = 512;
 
-/// Commands from one that is counted by its keys to the next: [`SAMPLED`] on average.
-pub(super) fn gap(random: &mut Random) -> u32 {
-    random.random_range(1..2 * SAMPLED)
-}
+/// Chooses the commands that are counted by their keys, one of [`SAMPLED`] on average: so many are left until the next.
+pub(super) struct Sampler(u32);
 
-impl Batch {
-    /// Is the command that has just run one of those that are counted by their keys?
+impl Sampler {
+    pub(super) fn new(random: &mut Random) -> Self {
+        Self(random.random_range(1..2 * SAMPLED))
+    }
+
+    /// Is the command that has just run one of them?
     #[inline]
-    pub(super) fn is_sampled(&mut self) -> bool {
-        self.until_sampled -= 1;
-        let is_sampled = self.until_sampled == 0;
-        if is_sampled {
-            self.until_sampled = gap(&mut self.means.random);
+    pub(super) fn is_due(&mut self, random: &mut Random) -> bool {
+        self.0 -= 1;
+        let is_due = self.0 == 0;
+        if is_due {
+            *self = Self::new(random);
         }
-        is_sampled
+        is_due
     }
 }
 

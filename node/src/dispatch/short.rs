@@ -123,7 +123,7 @@ impl Batch {
                 break;
             }
             count += 1;
-            if self.is_sampled() {
+            if self.sampler.is_due(&mut self.means.random) {
                 node.stats.of(worker_number()).note_key(request.key, 0, node.clock().now());
             }
         }
@@ -236,6 +236,6 @@ impl Batch {
 
 /// Whether a key has in the store the name that the client gave it.
 #[inline]
-fn is_stored_as_named(room: u8, place: Place<'_>) -> bool {
+pub(super) fn is_stored_as_named(room: u8, place: Place<'_>) -> bool {
     room == 0 && place.key.first().is_some_and(|&first| first != MARK)
 }

@@ -1,13 +1,15 @@
 //! One client connection.
 //!
 //! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `talk` reads and writes; while
-//! nothing has to be waited for, `round` does both for all connections of a worker together.
+//! nothing has to be waited for, `round` does both for all connections of a worker together, and `relay` answers those
+//! that only read.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that has been idle for a second or two holds no buffers; it needs no timer for that, since somebody looks
 //! at all of them once a second. A client that does not read its replies holds at most one
 //! batch of them: nothing more is read from it before they are written.
 
+mod relay;
 pub mod round;
 mod take;
 mod talk;
@@ -22,6 +24,7 @@ use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
+use self::relay::Luck;
 use self::round::Seat;
 use super::ahead::Ahead;
 use super::clients::{Client, Flag, Place};
@@ -71,6 +74,7 @@ pub struct Connection {
     pub(super) commands_max: usize,
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,
+    luck: Luck,
 }
 
 /// What a connection has to do next.
@@ -144,6 +148,7 @@ impl Connection {
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
             heard_bytes: 0,
+            luck: Luck::default(),
             batch: Box::new(Batch::new(random())),
             node,
             socket,

@@ -8,6 +8,7 @@
 //! request  id u64 | caller 18 | requests, as RESP           (any number, one after the other)
 //! reply    id u64 | first u32 | (status u8 | length u32 | reply)*     (for each request from the first on; in
 //!                                                                     several frames when it is much)
+//! glance   id u64 | keys                    (`dispatch::glance`; its one reply are their sights)
 //! told     requests, as RESP                 (that nobody answers)
 //! waiting  id u64 | caller 18 | client u64 | number u64 | resumed u8 | one request, as RESP
 //!                                          (of a command that waits; its reply comes when there is one)
@@ -20,6 +21,7 @@
 //! order, and a batch whose order matters waits for the answers of what must come first.
 
 mod answers;
+mod glance;
 mod serve;
 mod waiting;
 
@@ -49,6 +51,7 @@ use crate::env::{Clock, Tick};
 use crate::node::Node;
 
 pub use answers::{Answer, Answers};
+pub use glance::Glance;
 pub use serve::serve;
 pub use waiting::WaitingCall;
 
@@ -64,6 +67,8 @@ const TOLD: u8 = 4;
 const WAITING: u8 = 5;
 /// Frame kind: a request that waits, also for its turn, shall not any more.
 const CANCEL: u8 = 6;
+/// Frame kind: keys whose values are told at once, or not at all.
+const GLANCE: u8 = 7;
 /// Unsent bytes at which a peer's connection takes no more: the batch waits and tries again.
 const OUTBOX_BYTES_MAX: usize = 64 << 20;
 /// Bytes of a frame of requests or replies, unless it carries a single longer one: it is not cut.
@@ -144,6 +149,8 @@ pub struct Channel {
     is_closed: AtomicBool,
     /// How many pieces of long answers, of any batch, have come.
     pieces: Arc<AtomicU64>,
+    /// Of the peer protocol, as it is spoken here.
+    version: u8,
 }
 
 /// A frame on its way to the writer.
@@ -205,9 +212,10 @@ impl State {
 }
 
 impl Channel {
-    fn new(pieces: Arc<AtomicU64>) -> Self {
+    fn new(reader: &FrameReader) -> Self {
         Self {
-            pieces,
+            pieces: reader.pieces(),
+            version: reader.version(),
             state: Mutex::default(),
             appended: Notify::new(),
             ids: AtomicU64::new(1),
@@ -348,7 +356,7 @@ impl Forwards {
     }
 
     fn open(&self, peer: NodeId, reader: &FrameReader) -> Arc<Channel> {
-        let channel = Arc::new(Channel::new(reader.pieces()));
+        let channel = Arc::new(Channel::new(reader));
         self.by_peer.write().unwrap_or_else(PoisonError::into_inner).insert(peer, Arc::clone(&channel));
         channel
     }

@@ -18,6 +18,7 @@ def add_arguments(parser):
     parser.add_argument("--rounds", type=int, default=21)
     parser.add_argument("--seconds", type=float, default=0.25, help="of each run")
     parser.add_argument("--workers", type=int, default=1, help="threads of the Korum node that serve")
+    parser.add_argument("--io-threads", type=int, default=1, help="threads of theirs that read and write")
     parser.add_argument("--keys", type=int, default=100_000)
     parser.add_argument("--size", type=int, default=64, help="bytes of a value")
     parser.add_argument("--connections", type=int, default=50)
@@ -45,7 +46,8 @@ def profiled(server, test, depth, options, **more):
 
 def run(bench, options):
     report = Report(options.json, bench.versions("theirs"))
-    servers = [bench.redis(), bench.korum(threads=options.workers)]
+    threaded = ["--io-threads", str(options.io_threads), "--io-threads-do-reads", "yes"]
+    servers = [bench.redis(extra=threaded if options.io_threads > 1 else []), bench.korum(threads=options.workers)]
     servers += [bench.floor()] if options.floor else []
     names = [server.name for server in servers]
     for server in servers:

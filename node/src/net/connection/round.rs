@@ -6,9 +6,11 @@
 //! Not here: anything that has to wait. For that a connection goes back to its own task, with what is `Due`.
 //!
 //! ```text
-//! its task ── nothing under way ──► seat ── its socket rings ──► round ── answered ──► seat …
-//!     ▲                              │                             │
-//!     └──── killed, has messages ────┴──── anything else is due ───┘
+//!                                                                 ┌─ only reads ─► relay ─┐
+//! its task ── nothing under way ──► seat ── its socket rings ──► round ◄──────────────────┘
+//!     ▲                              │ ▲                          │ │
+//!     │                              │ └───────── answered ───────┘ │
+//!     └──── killed, has messages ────┴───── anything else is due ───┘
 //! ```
 
 use std::collections::VecDeque;
@@ -19,9 +21,11 @@ use std::time::Duration;
 
 use korum_protocol::map::PartitionId;
 
+use super::relay::Relay;
 use super::talk::KEPT_BUFFER_BYTES;
 use super::{Connection, Due};
 use crate::dispatch::Batch;
+use crate::env::Tick;
 use crate::env::random::random;
 use crate::net::clients::Client;
 use crate::node::Node;
@@ -54,9 +58,18 @@ struct Chairs {
 struct Chair {
     /// Its connection, while that sits or has not been fetched.
     connection: Option<Box<Connection>>,
-    /// Why its task is to fetch it.
-    due: Option<Due>,
+    awaits: Awaits,
     bell: Waker,
+}
+
+/// What a connection that sits waits for.
+enum Awaits {
+    /// Its client.
+    Request,
+    /// The end of its trip: its requests are with the relay.
+    Relay,
+    /// Its task, which is to fetch it for this.
+    Task(Due),
 }
 
 #[derive(Default)]
@@ -108,7 +121,7 @@ impl Seat {
         let mut chairs = lock(&table.chairs);
         let number = chairs.free.pop().unwrap_or(chairs.all.len());
         let bell = Arc::new(Bell { table: Arc::clone(&table), seat: number }).into();
-        let chair = Chair { connection: None, due: None, bell };
+        let chair = Chair { connection: None, awaits: Awaits::Request, bell };
         match chairs.all.get_mut(number) {
             Some(free) => *free = chair,
             None => chairs.all.push(chair),
@@ -130,26 +143,30 @@ impl Seat {
         let chair = &mut lock(&self.table.chairs).all[self.number];
         let connection = chair.connection.take().expect("a round puts back what it takes");
         connection.rise();
-        (connection, chair.due.take().unwrap_or(Due::Look))
+        match std::mem::replace(&mut chair.awaits, Awaits::Request) {
+            Awaits::Request => (connection, Due::Look),
+            Awaits::Relay => (connection, Due::Run),
+            Awaits::Task(due) => (connection, due),
+        }
     }
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
         let mut chairs = lock(&self.table.chairs);
-        let vacant = Chair { connection: None, due: None, bell: Waker::noop().clone() };
+        let vacant = Chair { connection: None, awaits: Awaits::Request, bell: Waker::noop().clone() };
         let _closed = std::mem::replace(&mut chairs.all[self.number], vacant);
         chairs.free.push(self.number);
     }
 }
 
 impl Chair {
-    /// Its connection is back: until its socket rings, or for its task if something is due.
-    fn receive(&mut self, connection: Box<Connection>, due: Option<Due>) {
-        if due.is_some() {
+    /// Its connection is back.
+    fn receive(&mut self, connection: Box<Connection>, awaits: Awaits) {
+        if matches!(awaits, Awaits::Task(_)) {
             connection.place.client.wake();
         }
-        (self.connection, self.due) = (Some(connection), due);
+        (self.connection, self.awaits) = (Some(connection), awaits);
     }
 }
 
@@ -158,16 +175,20 @@ pub async fn run(node: Arc<Node>, worker: usize) {
     let table = &node.rounds.0[worker];
     let mut round = Round {
         rung: Vec::new(),
+        come: Vec::new(),
         members: Vec::new(),
         keys: Vec::new(),
+        relay: Relay::default(),
         batch: Box::new(Batch::new(random())),
     };
     poll_fn(|context| {
         round.begin(&mut lock(&table.rung), context);
         let chairs = &mut lock(&table.chairs).all;
         round.read(chairs);
+        let began = node.clock().now();
+        let now = round.relay(&node, chairs, began, context);
         round.warm(&node);
-        round.execute(&node);
+        round.execute(&node, began, now);
         round.write(chairs);
         Poll::Pending
     })
@@ -177,8 +198,11 @@ pub async fn run(node: Arc<Node>, worker: usize) {
 /// One round; its buffers stay for the next.
 struct Round {
     rung: Vec<usize>,
+    /// Those that have read, until it is known whether they only read keys.
+    come: Vec<Member>,
     members: Vec<Member>,
     keys: Vec<(PartitionId, HashPosition)>,
+    relay: Relay,
     /// All members run in this one, which is in the processor's caches, and not each in its own.
     batch: Box<Batch>,
 }
@@ -206,31 +230,85 @@ impl Round {
         for seat in self.rung.drain(..) {
             let chair = &mut chairs[seat];
             // A socket may ring for a connection that has left, or for the one that had the seat before.
-            let Some(mut connection) = chair.connection.take_if(|_| chair.due.is_none()) else { continue };
+            let is_awaited = matches!(chair.awaits, Awaits::Request);
+            let Some(mut connection) = chair.connection.take_if(|_| is_awaited) else { continue };
             if !connection.is_at_rest() {
-                chair.receive(connection, Some(Due::Look));
+                chair.receive(connection, Awaits::Task(Due::Look));
                 continue;
             }
             match connection.poll_request(&chair.bell) {
-                Poll::Ready(due) => self.members.push(Member { seat, connection, due }),
-                Poll::Pending => chair.receive(connection, None),
+                Poll::Ready(due) => self.come.push(Member { seat, connection, due }),
+                Poll::Pending => chair.receive(connection, Awaits::Request),
             }
+        }
+    }
+
+    /// Leaves those that only read to the relay, and takes back those whose trips have ended. Gives a look at the clock.
+    fn relay(&mut self, node: &Node, chairs: &mut [Chair], began: Tick, context: &mut Context<'_>) -> Tick {
+        let (view, mut now) = (node.view_guard(), began);
+        let mut come = std::mem::take(&mut self.come);
+        for mut member in come.drain(..) {
+            let Member { seat, connection, due } = &mut member;
+            if !matches!(due, Due::Run)
+                || now.since(began) > RUNNING_MAX
+                || !self.relay.reads(&connection.input)
+                || !connection.may_be_relayed(&view)
+            {
+                self.members.push(member);
+                continue;
+            }
+            if self.relay.is_full() {
+                now = self.relay.depart(node, now);
+                self.take_back(chairs, now);
+            }
+            self.relay.board(node, &view, *seat, &connection.input, connection.session.port);
+            chairs[*seat].receive(member.connection, Awaits::Relay);
+        }
+        self.come = come;
+        if !self.relay.is_empty() {
+            now = self.relay.depart(node, now);
+        }
+        self.relay.listen(context);
+        self.take_back(chairs, now);
+        now
+    }
+
+    /// Those whose trips have ended are members again: with their replies, or with their requests.
+    fn take_back(&mut self, chairs: &mut [Chair], now: Tick) {
+        while let Some((seat, is_well)) = self.relay.next_ended() {
+            let chair = &mut chairs[seat];
+            // Its task may have fetched it meanwhile.
+            let is_awaited = matches!(chair.awaits, Awaits::Relay);
+            if let Some(mut connection) = chair.connection.take_if(|_| is_awaited) {
+                connection.luck.note(is_well);
+                if is_well {
+                    connection.take_relayed(&mut self.relay, seat, now);
+                }
+                self.members.push(Member {
+                    seat,
+                    connection,
+                    due: if is_well { Due::Write } else { Due::Run },
+                });
+            }
+            self.relay.forget(seat);
         }
     }
 
     /// Brings nearer what the keys lead to of those that have sent too few requests for a row of their own.
     fn warm(&mut self, node: &Node) {
-        if self.members.len() > 1 {
+        let runs = |member: &&mut Member| matches!(member.due, Due::Run);
+        if self.members.iter_mut().filter(runs).nth(1).is_some() {
             let view = node.view_guard();
-            self.members.iter_mut().for_each(|member| member.connection.name_keys(&view, &mut self.keys));
+            for member in self.members.iter_mut().filter(runs) {
+                member.connection.name_keys(&view, &mut self.keys);
+            }
             self.keys.chunks(AT_ONCE).for_each(|row| node.store().warm(row, false));
             self.keys.clear();
         }
     }
 
-    fn execute(&mut self, node: &Node) {
-        let began = node.clock().now();
-        let mut now = began;
+    /// Runs what is left. The round `began` then; `now` is the last look at the clock.
+    fn execute(&mut self, node: &Node, began: Tick, mut now: Tick) {
         for Member { connection, due, .. } in self.members.iter_mut().filter(|it| matches!(it.due, Due::Run))
         {
             if now.since(began) > RUNNING_MAX {
@@ -269,7 +347,10 @@ impl Round {
                 Due::Read if connection.is_at_rest() => connection.poll_request(&chair.bell),
                 due => Poll::Ready(due),
             };
-            chair.receive(connection, if let Poll::Ready(due) = next { Some(due) } else { None });
+            chair.receive(
+                connection,
+                if let Poll::Ready(due) = next { Awaits::Task(due) } else { Awaits::Request },
+            );
         }
     }
 }

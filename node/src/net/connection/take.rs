@@ -9,8 +9,9 @@ use std::time::Duration;
 use korum_protocol::command::resolve::find;
 use korum_protocol::command::{CommandId, CommandSpec, ResolveError, resolve};
 use korum_protocol::map::{PartitionId, View};
-use korum_protocol::resp::Args;
+use korum_protocol::resp::{Args, ReplyWriter};
 
+use super::relay::{Relay, Written};
 use super::{After, Connection, Taken};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
@@ -59,6 +60,30 @@ impl Connection {
         self.ahead.parse(&mut self.parser, &self.input);
         if !self.ahead.is_row() {
             keys.extend(self.ahead.keys(&self.input, view, &self.node));
+        }
+    }
+
+    /// May its reads be answered by a relay? Nobody has to look at each of them.
+    pub(super) fn may_be_relayed(&mut self, view: &View) -> bool {
+        self.session.keep_up(&view.users)
+            && self.takes_the_short_way()
+            && self.takes_short_rows()
+            && !self.session.no_touch
+            && self.luck.allows()
+    }
+
+    /// Takes the replies to all of its input from the relay.
+    pub(super) fn take_relayed(&mut self, relay: &mut Relay, seat: usize, now: Tick) {
+        let reply = ReplyWriter::holding(&mut self.output, self.session.version);
+        let Written { count, took } = relay.write(&self.node, seat, reply);
+        self.input.clear();
+        self.place.client.touch(now, "get");
+        let stats = self.node.stats.of(worker_number());
+        stats.add_own(Counter::Commands, count);
+        stats.add_own(Counter::Relayed, count);
+        stats.commands.called(CommandId::Get, count);
+        if self.node.live.tracks_latency() {
+            stats.commands.took(CommandId::Get, count, took.as_nanos() as u64);
         }
     }
 

@@ -148,6 +148,21 @@ pub(super) fn encode_answers(id: u64, answers: &[Answer]) -> Bodies {
     bodies
 }
 
+/// The body of the frame with the only answer of a batch: a reply that `write` appends, of about so many bytes.
+pub(super) fn encode_one<E>(
+    id: u64,
+    room: usize,
+    write: impl FnOnce(&mut BytesMut) -> Result<(), E>,
+) -> Result<Rope, E> {
+    let mut body = begin(id, 0, HEAD_BYTES + room);
+    let out = body.copied_mut();
+    out.extend_from_slice(&[0; HEAD_BYTES]);
+    write(out)?;
+    let (place, reply) = out[FRAME_HEAD_BYTES..].split_at_mut(HEAD_BYTES);
+    place.copy_from_slice(&head(REPLY, reply.len()));
+    Ok(body)
+}
+
 /// A body whose first answer has this number, with room for so many bytes of answers.
 fn begin(id: u64, first: usize, room: usize) -> Rope {
     let mut out = BytesMut::with_capacity(FRAME_HEAD_BYTES + room);

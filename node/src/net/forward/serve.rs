@@ -17,8 +17,9 @@ use super::super::measure::{Measure, note_late};
 use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError};
 use super::answers::encode_batch;
 use super::waiting::Parkings;
-use super::{CANCEL, GOODBYE, REPLIES, TOLD, WAITING, write_or_add, write_piece};
+use super::{CANCEL, GLANCE, GOODBYE, REPLIES, TOLD, WAITING, glance, write_or_add, write_piece};
 use crate::dispatch::caller::CALLER_BYTES;
+use crate::dispatch::glance::Glancer;
 use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
 use crate::node::Node;
@@ -47,6 +48,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
     // Moves `replies`, so that the writer ends when everything was answered.
     let read = async move {
         let mut spare: Option<Batch> = None;
+        let mut glancer = Glancer::default();
         let parkings = Parkings::new(&node, peer_node, &replies);
         loop {
             let frame = match reader.buffered() {
@@ -59,6 +61,11 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
             };
             let Some(frame) = frame.map_err(|error| error.to_string())? else { break };
             match frame.kind {
+                GLANCE => {
+                    let body = glance::answer(&node, &mut glancer, frame.body)?;
+                    replies.send(body).await.map_err(|error| error.to_string())?;
+                    continue;
+                }
                 WAITING => {
                     parkings.begin(frame.body)?;
                     continue;

@@ -1,0 +1,263 @@
+//! A glance: the values of many keys, each at once or not at all.
+//!
+//! For: answering the `GET`s of many clients together, those of this node and those of others, so that none of them waits
+//! for another. What cannot be told at once is refused, and its client asks in the general way: a key that is not served
+//! here, whose partition is locked or has a write that not all copies have, or that holds anything but a short string.
+//! Not here: whose keys they are (`net::connection::relay`), their way to another node (`net::forward`).
+//!
+//! What is told is what a strong `GET` tells: the lease was valid before and after, and every holder has what was seen.
+//!
+//! ```text
+//! keys    (slot u16 | length u16 | key)*
+//! sights  (length u16 | value)*        one for each key; the lengths 0xFFFF (no such key) and 0xFFFE (refused) have no value
+//! ```
+
+use bytes::{BufMut, BytesMut};
+use korum_protocol::id::Position;
+use korum_protocol::map::{PartitionId, View};
+use korum_protocol::placement::slot::SLOTS;
+use korum_protocol::resp::reply::decimal;
+use smallvec::SmallVec;
+
+use super::notable::Sampler;
+use super::short::is_stored_as_named;
+use crate::admin::stats::Counter;
+use crate::env::Tick;
+use crate::env::random::{Random, random};
+use crate::env::witness::{self, Answered};
+use crate::executor::worker_number;
+use crate::node::Node;
+use crate::replication::primary::{Admission, Settlement, Waits};
+use crate::store::keyspace::{Place, Seen};
+use crate::store::partition::{Partition, Role};
+use crate::store::row::AT_ONCE;
+use crate::store::{Classes, HashPosition, StringRef};
+
+/// Most keys of a glance: their values, of at most 1 KiB each, fit in a frame that is not cut.
+pub const KEYS_MAX: usize = 15 * AT_ONCE;
+
+const NOTHING: u16 = u16::MAX;
+const REFUSED: u16 = u16::MAX - 1;
+
+/// What a glance says of one key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Sight<'a> {
+    /// Its value.
+    Value(&'a [u8]),
+    /// There is no such key.
+    Nothing,
+    /// It has to be asked for in the general way.
+    Refused,
+}
+
+impl<'a> Sight<'a> {
+    /// Takes the one that `sights` begin with; `None` if they begin with no whole one.
+    #[inline]
+    pub fn take(sights: &mut &'a [u8]) -> Option<Self> {
+        match take_number(sights)? {
+            NOTHING => Some(Self::Nothing),
+            REFUSED => Some(Self::Refused),
+            length => sights.split_off(..usize::from(length)).map(Self::Value),
+        }
+    }
+
+    #[inline(always)]
+    fn put(self, sights: &mut BytesMut) {
+        match self {
+            Self::Value(value) => {
+                sights.extend_from_slice(&(value.len() as u16).to_be_bytes());
+                sights.extend_from_slice(value);
+            }
+            Self::Nothing => sights.put_u16(NOTHING),
+            Self::Refused => sights.put_u16(REFUSED),
+        }
+    }
+}
+
+/// Bytes that the sights of these keys mostly fit in.
+#[must_use]
+pub fn room_for(keys: &[u8]) -> usize {
+    4 * keys.len()
+}
+
+/// Adds the key of a short request (`korum_protocol::resp::short`), which is in this slot.
+#[inline]
+pub fn put_key(keys: &mut Vec<u8>, slot: u16, key: &[u8]) {
+    keys.extend_from_slice(&(u32::from(slot) << 16 | key.len() as u32).to_be_bytes());
+    keys.extend_from_slice(key);
+}
+
+/// Takes the slot and the key that `keys` begin with.
+#[inline]
+fn take_key<'a>(keys: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
+    let (slot, length) = (take_number(keys).filter(|&slot| slot < SLOTS)?, take_number(keys)?);
+    Some((slot, keys.split_off(..usize::from(length))?))
+}
+
+#[inline]
+fn take_number(bytes: &mut &[u8]) -> Option<u16> {
+    let (number, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(u16::from_be_bytes(*number))
+}
+
+/// Counts sights as hits and misses of this node.
+pub fn count(node: &Node, mut sights: &[u8]) {
+    let (mut hits, mut misses) = (0, 0);
+    while let Some(sight) = Sight::take(&mut sights) {
+        hits += u64::from(matches!(sight, Sight::Value(_)));
+        misses += u64::from(sight == Sight::Nothing);
+    }
+    let stats = node.stats.of(worker_number());
+    stats.add_own(Counter::Hits, hits);
+    stats.add_own(Counter::Misses, misses);
+}
+
+/// Answers glances.
+pub struct Glancer {
+    random: Random,
+    sampler: Sampler,
+    /// Nobody waits for these: a key that adds one is refused.
+    waits: Waits,
+}
+
+impl Default for Glancer {
+    fn default() -> Self {
+        let mut random = random();
+        Self { sampler: Sampler::new(&mut random), random, waits: Waits::default() }
+    }
+}
+
+impl Glancer {
+    /// Appends what is seen of `keys` to `sights`. `began`: a look at the clock a moment ago; gives one that is taken
+    /// behind the last key.
+    ///
+    /// # Errors
+    /// When the keys are malformed, or more than [`KEYS_MAX`].
+    pub fn answer(
+        &mut self,
+        node: &Node,
+        mut keys: &[u8],
+        began: Tick,
+        sights: &mut BytesMut,
+    ) -> Result<Tick, &'static str> {
+        // Who wants to know of single commands, or of their misses, gets them the general way.
+        let is_watched = node.live.measures(true) || node.live.notify_classes() != Classes::default();
+        let run = node.leased_run_at(began).filter(|_| !node.is_leaving() && !is_watched);
+        let (view, now_ms, start) = (node.view_guard(), node.clock().wall_ms(), sights.len());
+        let mut count = 0;
+        while !keys.is_empty() {
+            if count == KEYS_MAX {
+                return Err("too many keys for a glance");
+            }
+            let mut row = Row::default();
+            row.fill(node, &view, &mut keys).ok_or("malformed keys")?;
+            count += row.keys.len();
+            if run.is_some() {
+                self.read(node, &row, now_ms, sights);
+            }
+        }
+        let now = node.clock().now();
+        if run.is_none() || node.leased_run_at(now) != run {
+            sights.truncate(start);
+            (0..count).for_each(|_| Sight::Refused.put(sights));
+        }
+        Ok(now)
+    }
+
+    fn read(&mut self, node: &Node, row: &Row<'_>, now_ms: u64, sights: &mut BytesMut) {
+        let mut held = node.store().hold(&row.places, false);
+        for (at, (&key, &(id, position))) in row.keys.iter().zip(&row.places).enumerate() {
+            let place = Place { key, position };
+            let Some(partition) = held.partition(at) else {
+                Sight::Refused.put(sights);
+                continue;
+            };
+            let Some(position) = self.settled_position(partition, place) else {
+                Sight::Refused.put(sights);
+                continue;
+            };
+            match partition.keyspace.read_short(place, now_ms) {
+                Seen::String(StringRef::Bytes(bytes) | StringRef::Raw(bytes)) => {
+                    Sight::Value(bytes).put(sights)
+                }
+                Seen::String(StringRef::Integer(number)) => {
+                    Sight::Value(decimal(number, &mut [0; 20])).put(sights)
+                }
+                Seen::Nothing => Sight::Nothing.put(sights),
+                Seen::Other => Sight::Refused.put(sights),
+            }
+            witness::answers(|| {
+                let is_leased = node.leased_run_at(node.clock().now()).is_some();
+                [Answered { node: node.id(), partition: id, position, is_leased }]
+            });
+            if self.sampler.is_due(&mut self.random) {
+                node.stats.of(worker_number()).note_key(key, 0, node.clock().now());
+            }
+        }
+    }
+
+    /// Where a partition stands, if this node is its primary and a read of the key has nothing to wait for.
+    #[inline]
+    fn settled_position(&mut self, partition: &Partition, place: Place<'_>) -> Option<Position> {
+        let Role::Primary(primary) = &partition.role else { return None };
+        if primary.admits(false) != Admission::Ready
+            || !is_stored_as_named(partition.keyspace.databases.room(0), place)
+        {
+            return None;
+        }
+        if primary.settlement(&mut self.waits) != Settlement::Done {
+            self.waits.clear();
+            return None;
+        }
+        Some(Position { era: primary.era, sequence: witness::seen(|| partition.history.sequence()) })
+    }
+}
+
+/// Keys that are looked up together, and where they stand.
+#[derive(Default)]
+struct Row<'a> {
+    keys: SmallVec<[&'a [u8]; AT_ONCE]>,
+    places: SmallVec<[(PartitionId, HashPosition); AT_ONCE]>,
+}
+
+impl<'a> Row<'a> {
+    /// Takes the next keys; `None` if they are malformed.
+    #[inline]
+    fn fill(&mut self, node: &Node, view: &View, keys: &mut &'a [u8]) -> Option<()> {
+        while !keys.is_empty() && self.keys.len() < AT_ONCE {
+            let (slot, key) = take_key(keys)?;
+            let id = view.partition_of_slot(slot);
+            // It comes while the next keys are hashed.
+            node.store().fetch(id, false);
+            self.keys.push(key);
+            self.places.push((id, node.store().position(key)));
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_and_sights_keep_their_form() {
+        let (mut keys, mut sights) = (Vec::new(), BytesMut::new());
+        put_key(&mut keys, 0x1234, b"key");
+        assert_eq!(keys, b"\x12\x34\0\x03key");
+        assert_eq!(take_key(&mut &keys[..]), Some((0x1234, &b"key"[..])));
+        let all = [Sight::Value(b"ab"), Sight::Nothing, Sight::Refused, Sight::Value(b"")];
+        all.iter().for_each(|sight| sight.put(&mut sights));
+        assert_eq!(&sights[..], b"\0\x02ab\xFF\xFF\xFF\xFE\0\0");
+        let mut rest = &sights[..];
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| Sight::take(&mut rest))), all);
+    }
+
+    #[test]
+    fn what_is_cut_or_in_no_slot_is_nothing() {
+        assert!((0..7).all(|end| take_key(&mut &b"\x12\x34\0\x03key"[..end]).is_none()));
+        assert!((0..4).all(|end| Sight::take(&mut &b"\0\x02ab"[..end]).is_none()));
+        assert_eq!(take_key(&mut &b"\x40\0\0\x01k"[..]), None);
+    }
+}

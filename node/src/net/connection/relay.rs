@@ -1,0 +1,408 @@
+//! Connections that only read are answered together, wherever their keys are.
+//!
+//! For: the keys of all `GET`s of a round go into one lane for each primary, this node among them, and each lane is one
+//! glance (`dispatch::glance`): one frame, one answer and full rows, however few keys each client has asked for.
+//! Not here: which connections ask, and what they do then (`round`).
+//!
+//! A read can be repeated. So nothing is mended here: when a key is refused, or its node is gone or slow, the trip of that
+//! connection has failed, and all its requests run the general way, as if they had just come.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use korum_protocol::id::NodeId;
+use korum_protocol::map::View;
+use korum_protocol::placement::slot::slot_of;
+use korum_protocol::resp::{ReplyWriter, Short};
+use smallvec::SmallVec;
+use tokio::time::Sleep;
+
+use crate::admin::stats::Counter;
+use crate::dispatch::glance::{self, Glancer, KEYS_MAX, Sight};
+use crate::env::Tick;
+use crate::executor::worker_number;
+use crate::net::forward::Glance;
+use crate::net::session::PortKind;
+use crate::node::Node;
+use crate::store::near;
+
+/// Another node's answer is waited for until this time has passed twice at most, and once at least.
+const PATIENCE: Duration = Duration::from_millis(50);
+/// Most batches that a connection runs the general way before it tries again.
+const PAUSE_MAX: u16 = 1024;
+
+/// The lanes of one worker, and the trips of its seats.
+#[derive(Default)]
+pub(super) struct Relay {
+    /// The keys of the connection that asks: slot, and where each stands in its input.
+    asked: Vec<(u16, Range<usize>)>,
+    own: Lane,
+    others: Vec<Route>,
+    /// Keys in all lanes.
+    count: usize,
+    trips: Trips,
+    glancer: Glancer,
+    sights: BytesMut,
+    /// What a key has taken of this worker's time lately.
+    took: Duration,
+    /// It runs while anything is under way.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+/// The keys for one node, and whose they are.
+#[derive(Default)]
+struct Lane {
+    keys: Vec<u8>,
+    riders: Vec<Rider>,
+}
+
+/// So many keys of a lane, which follow each other, are one part of a trip.
+struct Rider {
+    seat: usize,
+    ticket: u64,
+    part: u8,
+    count: u8,
+}
+
+/// The lane to another node, and what is under way there, the oldest first.
+struct Route {
+    peer: NodeId,
+    lane: Lane,
+    flights: VecDeque<Flight>,
+}
+
+struct Flight {
+    glance: Glance,
+    riders: Vec<Rider>,
+    /// It was under way when the timer rang.
+    is_late: bool,
+}
+
+#[derive(Default)]
+struct Trips {
+    by_seat: Vec<Trip>,
+    /// The last one that was handed out.
+    ticket: u64,
+    /// Seats whose trips have ended, and whether well.
+    ended: Vec<(usize, bool)>,
+}
+
+/// The requests of one connection, from their keys to their replies.
+#[derive(Default)]
+struct Trip {
+    /// What comes with another ticket is for a trip that has ended.
+    ticket: u64,
+    /// The part of each request.
+    order: SmallVec<[u8; 16]>,
+    /// The sights of each part.
+    parts: SmallVec<[Bytes; 3]>,
+    /// The part that this node answers.
+    own: Option<u8>,
+    /// Parts that have not come.
+    missing: usize,
+}
+
+/// What was written for a trip.
+pub(super) struct Written {
+    /// Replies.
+    pub count: u64,
+    /// About so long each has kept the worker busy.
+    pub took: Duration,
+}
+
+impl Relay {
+    /// Looks at what a connection has sent; true if that is nothing but `GET`s, few enough for a trip.
+    pub(super) fn reads(&mut self, input: &[u8]) -> bool {
+        self.asked.clear();
+        let mut at = 0;
+        while self.asked.len() < KEYS_MAX
+            && let Some(Short { key, value: None, consumed, .. }) = Short::read(&input[at..])
+        {
+            at += consumed;
+            let end = at - b"\r\n".len();
+            self.asked.push((slot_of(key), end - key.len()..end));
+        }
+        at == input.len()
+    }
+
+    /// Must the lanes [depart](Self::depart) before they take what was looked at last?
+    pub(super) fn is_full(&self) -> bool {
+        self.count + self.asked.len() > KEYS_MAX
+    }
+
+    /// Begins the trip of what was looked at last. Keys that nobody else may be asked for are left to this node.
+    pub(super) fn board(&mut self, node: &Node, view: &View, seat: usize, input: &[u8], port: PortKind) {
+        let partition = |slot| view.partition_of_slot(slot);
+        let is_here = |slot| port == PortKind::Cluster || node.store().is_served(partition(slot));
+        for &(slot, _) in self.asked.iter().filter(|(slot, _)| !is_here(*slot)) {
+            near::fetch(&view.row(partition(slot)).primary, size_of::<Option<NodeId>>());
+        }
+        let trip = self.trips.begin(seat);
+        for (slot, key) in &self.asked {
+            let primary = if is_here(*slot) { None } else { view.row(partition(*slot)).primary };
+            let peer = primary.filter(|&primary| primary != node.id());
+            let lane = peer.map_or(&mut self.own, |peer| lane_to(&mut self.others, peer));
+            let part = lane.add(seat, trip);
+            glance::put_key(&mut lane.keys, *slot, &input[key.clone()]);
+            trip.order.push(part);
+            if peer.is_none() {
+                trip.own = Some(part);
+            }
+        }
+        self.count += self.asked.len();
+    }
+
+    /// Sends the lanes of other nodes off, and answers this node's. `began`: a look at the clock before they were filled;
+    /// gives one that is taken afterwards.
+    pub(super) fn depart(&mut self, node: &Node, began: Tick) -> Tick {
+        for Route { peer, lane, flights } in self.others.iter_mut().filter(|it| !it.lane.riders.is_empty()) {
+            let riders = std::mem::take(&mut lane.riders);
+            let glance = node.forwards().glance(*peer, &lane.keys);
+            flights.push_back(Flight { glance, riders, is_late: false });
+            lane.keys.clear();
+        }
+        let now = if self.own.riders.is_empty() { node.clock().now() } else { self.answer_own(node, began) };
+        self.took = now.since(began) / std::mem::take(&mut self.count).max(1) as u32;
+        now
+    }
+
+    fn answer_own(&mut self, node: &Node, began: Tick) -> Tick {
+        // From the front again, which is in the processor's caches, unless a trip still holds some of it.
+        let _ = self.sights.try_reclaim(self.sights.capacity() + 1);
+        self.sights.reserve(glance::room_for(&self.own.keys));
+        let now = self.glancer.answer(node, &self.own.keys, began, &mut self.sights);
+        self.trips.arrive(&self.own.riders, &self.sights.split().freeze());
+        self.own.keys.clear();
+        self.own.riders.clear();
+        now.expect("a lane has whole keys, and not too many")
+    }
+
+    /// Nothing waits for [`Self::depart`].
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Takes what other nodes have answered, and gives up what is late. The task is woken when there is more of either.
+    pub(super) fn listen(&mut self, context: &mut Context<'_>) {
+        let has_rung = self.timer.take_if(|timer| timer.as_mut().poll(context).is_ready()).is_some();
+        for Route { flights, .. } in &mut self.others {
+            // Answers come in the order in which they were asked for.
+            while let Some(Flight { glance, riders, is_late }) = flights.front_mut() {
+                match glance.poll(context) {
+                    Poll::Ready(sights) => self.trips.arrive(riders, &sights.unwrap_or_default()),
+                    Poll::Pending if has_rung && *is_late => self.trips.arrive(riders, &Bytes::new()),
+                    Poll::Pending => break,
+                }
+                flights.pop_front();
+            }
+        }
+        if has_rung {
+            self.others.retain(|route| !route.flights.is_empty());
+            self.others.iter_mut().flat_map(|it| &mut it.flights).for_each(|flight| flight.is_late = true);
+        }
+        if self.timer.is_none() && self.others.iter().any(|route| !route.flights.is_empty()) {
+            let timer = self.timer.insert(Box::pin(tokio::time::sleep(PATIENCE)));
+            if timer.as_mut().poll(context).is_ready() {
+                context.waker().wake_by_ref();
+            }
+        }
+    }
+
+    /// A seat whose trip has ended, and whether its replies can be [written](Self::write).
+    pub(super) fn next_ended(&mut self) -> Option<(usize, bool)> {
+        self.trips.ended.pop()
+    }
+
+    /// Writes the replies of a trip that has ended well.
+    pub(super) fn write(&mut self, node: &Node, seat: usize, mut reply: ReplyWriter<'_>) -> Written {
+        let trip = &self.trips.by_seat[seat];
+        let mut parts: SmallVec<[&[u8]; 3]> = trip.parts.iter().map(|part| &part[..]).collect();
+        let (mut hits, mut misses) = (0, 0);
+        for &part in &trip.order {
+            let is_own = u64::from(trip.own == Some(part));
+            if let Some(Sight::Value(value)) = Sight::take(&mut parts[usize::from(part)]) {
+                reply.bulk(value);
+                hits += is_own;
+            } else {
+                reply.null();
+                misses += is_own;
+            }
+        }
+        let (count, stats) = (trip.order.len() as u64, node.stats.of(worker_number()));
+        stats.add_own(Counter::Hits, hits);
+        stats.add_own(Counter::Misses, misses);
+        stats.add_own(Counter::InRows, hits + misses);
+        if count > hits + misses {
+            stats.add(Counter::Forwarded, count - hits - misses);
+        }
+        Written { count, took: self.took }
+    }
+
+    /// Lets go of what has come for a trip that has ended.
+    pub(super) fn forget(&mut self, seat: usize) {
+        self.trips.by_seat[seat].parts.clear();
+    }
+}
+
+fn lane_to(routes: &mut Vec<Route>, peer: NodeId) -> &mut Lane {
+    let at = routes.iter().position(|route| route.peer == peer).unwrap_or_else(|| {
+        routes.push(Route { peer, lane: Lane::default(), flights: VecDeque::new() });
+        routes.len() - 1
+    });
+    &mut routes[at].lane
+}
+
+impl Lane {
+    /// The next key is of this trip; gives the part that it belongs to.
+    #[inline]
+    fn add(&mut self, seat: usize, trip: &mut Trip) -> u8 {
+        if let Some(rider) = self.riders.last_mut().filter(|rider| rider.ticket == trip.ticket) {
+            rider.count += 1;
+            return rider.part;
+        }
+        let part = trip.parts.len() as u8;
+        self.riders.push(Rider { seat, ticket: trip.ticket, part, count: 1 });
+        trip.parts.push(Bytes::new());
+        trip.missing += 1;
+        part
+    }
+}
+
+impl Trips {
+    fn begin(&mut self, seat: usize) -> &mut Trip {
+        if self.by_seat.len() <= seat {
+            self.by_seat.resize_with(seat + 1, Trip::default);
+        }
+        self.ticket += 1;
+        let trip = &mut self.by_seat[seat];
+        (trip.ticket, trip.own, trip.missing) = (self.ticket, None, 0);
+        trip.order.clear();
+        trip.parts.clear();
+        trip
+    }
+
+    /// Hands the sights of a lane to its riders. Those for which one is refused, malformed or missing have failed.
+    fn arrive(&mut self, riders: &[Rider], sights: &Bytes) {
+        let mut rest = &sights[..];
+        for rider in riders {
+            let (start, mut is_whole) = (sights.len() - rest.len(), true);
+            for _ in 0..rider.count {
+                let sight = Sight::take(&mut rest);
+                is_whole &= matches!(sight, Some(Sight::Value(_) | Sight::Nothing));
+                if sight.is_none() {
+                    rest = &[];
+                }
+            }
+            let trip = &mut self.by_seat[rider.seat];
+            if trip.ticket != rider.ticket {
+                continue;
+            }
+            if is_whole {
+                trip.parts[usize::from(rider.part)] = sights.slice(start..sights.len() - rest.len());
+                trip.missing -= 1;
+            }
+            if !is_whole || trip.missing == 0 {
+                trip.ticket = 0;
+                self.ended.push((rider.seat, is_whole));
+            }
+        }
+    }
+}
+
+/// Keeps a connection whose trips fail from paying for most of its reads twice.
+#[derive(Default)]
+pub(super) struct Luck {
+    /// Batches that it runs the general way before its next trip.
+    pause: u16,
+    /// The pause after the last failure; each trip that ends well takes one off.
+    penalty: u16,
+}
+
+impl Luck {
+    /// May this batch be a trip?
+    pub(super) fn allows(&mut self) -> bool {
+        let allows = self.pause == 0;
+        self.pause = self.pause.saturating_sub(1);
+        allows
+    }
+
+    /// A trip has ended.
+    pub(super) fn note(&mut self, is_well: bool) {
+        if is_well {
+            self.penalty = self.penalty.saturating_sub(1);
+        } else {
+            self.penalty = (2 * self.penalty + 2).min(PAUSE_MAX);
+            self.pause = self.penalty;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VALUE: &[u8] = b"\0\x01v";
+    const NOTHING: &[u8] = b"\xFF\xFF";
+    const REFUSED: &[u8] = b"\xFF\xFE";
+
+    /// Begins a trip whose keys go to these lanes.
+    fn board(trips: &mut Trips, lanes: &mut [Lane; 2], seat: usize, keys: &[usize]) {
+        let trip = trips.begin(seat);
+        keys.iter().for_each(|&lane| _ = lanes[lane].add(seat, trip));
+    }
+
+    /// The trips that end when a lane gets these sights.
+    fn arrive(trips: &mut Trips, lane: &mut Lane, sights: &[&[u8]]) -> Vec<(usize, bool)> {
+        trips.arrive(&std::mem::take(&mut lane.riders), &sights.concat().into());
+        std::mem::take(&mut trips.ended)
+    }
+
+    #[test]
+    fn a_trip_ends_with_its_last_part_or_its_first_refusal_whatever_the_others_do() {
+        let (mut trips, mut lanes) = (Trips::default(), <[Lane; 2]>::default());
+        board(&mut trips, &mut lanes, 0, &[0, 1, 0]);
+        board(&mut trips, &mut lanes, 1, &[0, 0, 1]);
+        board(&mut trips, &mut lanes, 2, &[0]);
+        let first = [VALUE, NOTHING, REFUSED, VALUE, NOTHING];
+        assert_eq!(arrive(&mut trips, &mut lanes[0], &first), [(1, false), (2, true)]);
+        assert_eq!(trips.by_seat[2].parts[..], [NOTHING]);
+        assert_eq!(arrive(&mut trips, &mut lanes[1], &[VALUE, VALUE]), [(0, true)]);
+        assert_eq!(trips.by_seat[0].parts[..], [&[VALUE, NOTHING].concat()[..], VALUE]);
+    }
+
+    #[test]
+    fn what_comes_for_an_earlier_trip_of_a_seat_is_not_taken_for_the_present_one() {
+        let (mut trips, mut lanes) = (Trips::default(), <[Lane; 2]>::default());
+        board(&mut trips, &mut lanes, 0, &[0]);
+        board(&mut trips, &mut lanes, 0, &[0]);
+        assert_eq!(arrive(&mut trips, &mut lanes[0], &[VALUE, NOTHING]), [(0, true)]);
+        assert_eq!(trips.by_seat[0].parts[..], [NOTHING]);
+    }
+
+    #[test]
+    fn nothing_behind_a_sight_that_is_cut_is_believed() {
+        let (mut trips, mut lanes) = (Trips::default(), <[Lane; 2]>::default());
+        (0..3).for_each(|seat| board(&mut trips, &mut lanes, seat, &[0]));
+        let ended = arrive(&mut trips, &mut lanes[0], &[VALUE, b"\0\x09", VALUE]);
+        assert_eq!(ended, [(0, true), (1, false), (2, false)]);
+    }
+
+    #[test]
+    fn few_trips_are_made_where_many_fail_and_nearly_all_where_few_do() {
+        let trips = |one_fails_of: usize| {
+            let (mut luck, mut trips) = (Luck::default(), 0);
+            for _ in 0..100_000 {
+                if luck.allows() {
+                    trips += 1;
+                    luck.note(trips % one_fails_of != 0);
+                }
+            }
+            trips
+        };
+        assert!(trips(1) < 200 && trips(2) < 400 && trips(100) > 95_000);
+    }
+}

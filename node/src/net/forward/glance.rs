@@ -1,0 +1,58 @@
+//! Glances at other nodes (`dispatch::glance`).
+//!
+//! For: both ends of one on a forward connection.
+//! Not here: whose keys it carries, and how long it is waited for (`net::connection::relay`).
+
+use std::pin::Pin;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+
+use bytes::{Buf, Bytes};
+use korum_protocol::id::NodeId;
+use korum_protocol::rope::Rope;
+use tokio::sync::oneshot;
+
+use super::answers::encode_one;
+use super::{Answer, Forwards, GLANCE, Head, Outcome, Unsent};
+use crate::dispatch::glance::{self, Glancer};
+use crate::node::Node;
+
+/// The version of the peer protocol that has them first.
+const GLANCE_SINCE: u8 = 13;
+
+/// One on its way; it may be dropped.
+pub struct Glance(Option<oneshot::Receiver<Outcome>>);
+
+impl Forwards {
+    /// Asks a peer for a glance at these keys; never waits.
+    #[must_use]
+    pub fn glance(&self, target: NodeId, keys: &[u8]) -> Glance {
+        Glance(self.channel(target).filter(|channel| channel.version >= GLANCE_SINCE).and_then(|channel| {
+            let id = channel.ids.fetch_add(1, Ordering::Relaxed);
+            let head = Head::from_slice(&id.to_be_bytes());
+            channel.append(Unsent { id, kind: GLANCE, head, requests: keys.into() }, 1)
+        }))
+    }
+}
+
+impl Glance {
+    /// Its sights; `None` if there will be none. Not to be asked again after either.
+    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let Some(receiver) = &mut self.0 else { return Poll::Ready(None) };
+        Pin::new(receiver).poll(context).map(|outcome| match outcome.ok()?.ok()?.next()? {
+            Answer::Reply(sights) => Some(sights.into_bytes()),
+            Answer::NotExecuted | Answer::Unknown => None,
+        })
+    }
+}
+
+/// The body of the frame that answers this one.
+pub(super) fn answer(node: &Node, glancer: &mut Glancer, mut body: Bytes) -> Result<Rope, String> {
+    let id = body.try_get_u64().map_err(|error| error.to_string())?;
+    encode_one(id, glance::room_for(&body), |sights| {
+        let start = sights.len();
+        glancer.answer(node, &body, node.clock().now(), sights)?;
+        glance::count(node, &sights[start..]);
+        Ok(())
+    })
+}

@@ -1,0 +1,179 @@
+//! Reads of many connections that travel together: each gets what it would get alone, and none waits for another.
+
+use std::time::Duration;
+
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::resp::{Connection, Reply, request};
+use korum_tests::harness::wait;
+
+/// Nobody is replaced for being silent while a test lasts.
+const PATIENT: &[&str] =
+    &["--threads", "1", "--lease", "60s", "--replica-timeout", "60s", "--request-timeout", "60s"];
+/// Longer than a relay waits for another node.
+const SILENCE: Duration = Duration::from_millis(300);
+
+/// A number of `INFO`, summed over these nodes.
+fn figure(cluster: &Cluster, nodes: &[usize], name: &str) -> usize {
+    let of = |&node: &usize| {
+        let info = cluster.client(node).call("INFO everything").expect("INFO").text();
+        let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        line.expect(name).parse::<usize>().expect("a number")
+    };
+    nodes.iter().map(of).sum()
+}
+
+fn read_all(client: &mut Connection, keys: &[String]) -> Vec<Reply> {
+    let requests: Vec<u8> = keys.iter().flat_map(|key| request(&format!("GET {key}"))).collect();
+    client.send(&requests).expect("it is sent");
+    keys.iter().map(|_| client.reply().expect("a reply")).collect()
+}
+
+/// A connection that has its buffers, so that its next request is read in a round.
+fn seated(cluster: &Cluster, node: usize) -> Connection {
+    let mut client = cluster.client(node);
+    client.call("PING").expect("PING");
+    client
+}
+
+fn key_of(cluster: &Cluster, primary: usize) -> String {
+    (0..).map(|number| format!("key:{number}")).find(|key| cluster.primary_of(key) == primary).expect("one")
+}
+
+fn assert_silent(client: &mut Connection) {
+    client.patience(SILENCE).expect("a timeout");
+    let reply = client.reply();
+    assert!(reply.is_err(), "it was answered {reply:?}");
+    client.patience(PATIENCE).expect("a timeout");
+}
+
+#[test]
+fn keys_of_all_nodes_come_back_in_their_order_and_are_counted_once() {
+    let cluster = Cluster::start(3);
+    let mut writer = cluster.client(1);
+    let keys: Vec<String> = (0..240).map(|number| format!("key:{number}")).collect();
+    let value = |number: usize| match number % 4 {
+        0 => None,
+        1 => Some(format!("-{number}")),
+        2 => Some(format!("text:{number}")),
+        _ => Some(format!("{number:x>1024}")),
+    };
+    for (key, value) in keys.iter().enumerate().filter_map(|(number, key)| Some((key, value(number)?))) {
+        assert!(writer.call(&format!("SET {key} {value}")).expect("SET").is_ok());
+    }
+    let expected: Vec<_> = (0..240).map(|it| value(it).map_or(Reply::Null, |it| it[..].into())).collect();
+    let counts = || {
+        let names = ["commands_relayed", "keyspace_hits", "keyspace_misses"];
+        names.map(|name| figure(&cluster, &[0, 1, 2], name))
+    };
+    for count in [4, 16, 240] {
+        // A partition may be locked at that moment, or a node be slow.
+        wait::until("all are relayed", PATIENCE, || {
+            let before = counts();
+            assert_eq!(read_all(&mut seated(&cluster, 0), &keys[..count]), expected[..count]);
+            let after = counts();
+            let found = [0, 1, 2].map(|at| after[at] - before[at]);
+            if found == [count, count / 4 * 3, count / 4] { Ok(()) } else { Err(format!("{found:?}")) }
+        });
+    }
+
+    let mut client = seated(&cluster, 0);
+    client.call("HELLO 3").expect("HELLO");
+    for key in keys.iter().step_by(4) {
+        client.send(&request(&format!("GET {key}"))).expect("it is sent");
+        assert_eq!(client.exactly(3).expect("a null"), b"_\r\n");
+    }
+}
+
+#[test]
+fn what_a_glance_cannot_tell_is_answered_the_general_way() {
+    let cluster = Cluster::start(3);
+    let (mut writer, long) = (cluster.client(0), "x".repeat(1025));
+    for primary in 0..3 {
+        let tag = key_of(&cluster, primary);
+        let [short, longer, list] = ["short", "long", "list"].map(|name| format!("{{{tag}}}{name}"));
+        for write in [format!("SET {short} v"), format!("SET {longer} {long}"), format!("RPUSH {list} a")] {
+            assert_eq!(writer.call(&write).expect("a reply").error(), None);
+        }
+        let replies = read_all(&mut seated(&cluster, 0), &[short.clone(), longer, list, short.clone()]);
+        assert_eq!([&replies[0], &replies[1], &replies[3]], [&"v".into(), &long[..].into(), &"v".into()]);
+        assert!(replies[2].error().is_some_and(|text| text.starts_with("WRONGTYPE")), "{replies:?}");
+
+        let mut strict = cluster.cluster_port(0);
+        strict.call("PING").expect("PING");
+        let reply = strict.call(&format!("GET {short}")).expect("GET");
+        assert_eq!(reply.error().is_some_and(|text| text.starts_with("MOVED")), primary != 0, "{reply:?}");
+    }
+}
+
+#[test]
+fn a_silent_node_holds_up_only_those_who_need_it_and_no_write_is_seen_before_it_has_it() {
+    let cluster = Cluster::start_with(3, &[PATIENT, &["--replication", "3"]].concat());
+    let leader = cluster.leader().expect("a leader");
+    let [entry, primary, silent] = [0, 1, 2].map(|step| (leader + step) % 3);
+    let (written, of_silent) = (key_of(&cluster, primary), key_of(&cluster, silent));
+    let mut others = (0..).map(|number| format!("other:{number}"));
+    let untouched = others.find(|key| cluster.primary_of(key) == primary).expect("one");
+    for key in [&written, &of_silent, &untouched] {
+        assert!(cluster.client(entry).call(&format!("SET {key} old")).expect("SET").is_ok());
+    }
+    cluster.pause(silent);
+    let mut writer = cluster.client(primary);
+    writer.send(&request(&format!("SET {written} new"))).expect("it is sent");
+    wait::until("the write has run", PATIENCE, || {
+        match figure(&cluster, &[primary], "replication_lag_effects") {
+            0 => Err("not yet".into()),
+            _ => Ok(()),
+        }
+    });
+
+    // All three are in one round.
+    let mut readers = [&written, &of_silent, &untouched].map(|key| (key, seated(&cluster, entry)));
+    cluster.pause(entry);
+    for (key, reader) in &mut readers {
+        reader.send(&request(&format!("GET {key}"))).expect("it is sent");
+    }
+    cluster.resume(entry);
+    let [(_, mut of_written), (_, mut waiting), (_, mut free)] = readers;
+    assert_eq!(free.reply().expect("GET"), "old".into());
+    let mut local = seated(&cluster, primary);
+    local.send(&request(&format!("GET {written}"))).expect("it is sent");
+    [&mut of_written, &mut waiting, &mut local].into_iter().for_each(assert_silent);
+
+    cluster.resume(silent);
+    assert!(writer.reply().expect("SET").is_ok());
+    let replies = [of_written, waiting, local].map(|mut reader| reader.reply().expect("GET"));
+    assert_eq!(replies, ["new", "old", "new"].map(Reply::from));
+}
+
+#[test]
+fn who_gets_the_seat_of_a_killed_connection_does_not_get_its_reply() {
+    let cluster = Cluster::start_with(3, PATIENT);
+    let entry = cluster.leader().expect("a leader");
+    let slow = (entry + 1) % 3;
+    let tag = key_of(&cluster, slow);
+    let mut killer = cluster.client(entry);
+    assert!(killer.call(&format!("MSET {{{tag}}}a first {{{tag}}}b second")).expect("MSET").is_ok());
+    for _ in 0..10 {
+        let mut first = cluster.client(entry);
+        let id = first.call("CLIENT ID").expect("an id").integer().expect("a number");
+        cluster.pause(slow);
+        first.send(&request(&format!("GET {{{tag}}}a"))).expect("it is sent");
+        assert_eq!(killer.call(&format!("CLIENT KILL ID {id}")).expect("KILL"), Reply::Integer(1));
+        let mut second = seated(&cluster, entry);
+        second.send(&request(&format!("GET {{{tag}}}b"))).expect("it is sent");
+        killer.call("PING").expect("PING");
+        cluster.resume(slow);
+        assert_eq!(second.reply().expect("GET"), "second".into());
+    }
+}
+
+#[test]
+fn nodes_of_an_earlier_release_are_asked_the_general_way() {
+    let cluster = Cluster::start_older(2);
+    let key = key_of(&cluster, 1);
+    let mut client = cluster.client(0);
+    assert!(client.call(&format!("SET {key} value")).expect("SET").is_ok());
+    assert_eq!(client.call(&format!("GET {key}")).expect("GET"), "value".into());
+    assert_eq!(figure(&cluster, &[0], "commands_forwarded"), 2);
+    assert!(std::env::var_os("KORUM_OLD_BIN").is_some() || figure(&cluster, &[0], "commands_relayed") == 0);
+}
