@@ -15,7 +15,7 @@ const SILENCE: Duration = Duration::from_millis(300);
 /// A number of `INFO`, summed over these nodes.
 fn figure(cluster: &Cluster, nodes: &[usize], name: &str) -> usize {
     let of = |&node: &usize| {
-        let info = cluster.client(node).call("INFO everything").expect("INFO").text();
+        let info = cluster.client(node).call("INFO korum stats").expect("INFO").text();
         let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.expect(name).parse::<usize>().expect("a number")
     };
@@ -33,6 +33,26 @@ fn seated(cluster: &Cluster, node: usize) -> Connection {
     let mut client = cluster.client(node);
     client.call("PING").expect("PING");
     client
+}
+
+/// New connections to a node that ask for a key each, all in one round.
+fn ask_together<const N: usize>(cluster: &Cluster, node: usize, keys: [&str; N]) -> [Connection; N] {
+    let mut clients = keys.map(|_| seated(cluster, node));
+    cluster.pause(node);
+    for (client, key) in clients.iter_mut().zip(keys) {
+        client.send(&request(&format!("GET {key}"))).expect("it is sent");
+    }
+    cluster.resume(node);
+    clients
+}
+
+/// Repeats a read until it was relayed: a partition may be locked at that moment, or a node be slow.
+fn until_relayed(cluster: &Cluster, node: usize, mut read: impl FnMut()) {
+    wait::until("it is relayed", PATIENCE, || {
+        let before = figure(cluster, &[node], "commands_relayed");
+        read();
+        if figure(cluster, &[node], "commands_relayed") > before { Ok(()) } else { Err("it was not".into()) }
+    });
 }
 
 fn key_of(cluster: &Cluster, primary: usize) -> String {
@@ -66,7 +86,6 @@ fn keys_of_all_nodes_come_back_in_their_order_and_are_counted_once() {
         names.map(|name| figure(&cluster, &[0, 1, 2], name))
     };
     for count in [4, 16, 240] {
-        // A partition may be locked at that moment, or a node be slow.
         wait::until("all are relayed", PATIENCE, || {
             let before = counts();
             assert_eq!(read_all(&mut seated(&cluster, 0), &keys[..count]), expected[..count]);
@@ -76,12 +95,12 @@ fn keys_of_all_nodes_come_back_in_their_order_and_are_counted_once() {
         });
     }
 
-    let mut client = seated(&cluster, 0);
-    client.call("HELLO 3").expect("HELLO");
-    for key in keys.iter().step_by(4) {
-        client.send(&request(&format!("GET {key}"))).expect("it is sent");
+    until_relayed(&cluster, 0, || {
+        let mut client = seated(&cluster, 0);
+        client.call("HELLO 3").expect("HELLO");
+        client.send(&request("GET nothing")).expect("it is sent");
         assert_eq!(client.exactly(3).expect("a null"), b"_\r\n");
-    }
+    });
 }
 
 #[test]
@@ -94,9 +113,10 @@ fn what_a_glance_cannot_tell_is_answered_the_general_way() {
         for write in [format!("SET {short} v"), format!("SET {longer} {long}"), format!("RPUSH {list} a")] {
             assert_eq!(writer.call(&write).expect("a reply").error(), None);
         }
-        let replies = read_all(&mut seated(&cluster, 0), &[short.clone(), longer, list, short.clone()]);
-        assert_eq!([&replies[0], &replies[1], &replies[3]], [&"v".into(), &long[..].into(), &"v".into()]);
-        assert!(replies[2].error().is_some_and(|text| text.starts_with("WRONGTYPE")), "{replies:?}");
+        let beside_short = |key| read_all(&mut seated(&cluster, 0), &[short.clone(), key, short.clone()]);
+        assert_eq!(beside_short(longer), ["v", &long, "v"].map(Reply::from));
+        let replies = beside_short(list);
+        assert!(replies[1].error().is_some_and(|text| text.starts_with("WRONGTYPE")), "{replies:?}");
 
         let mut strict = cluster.cluster_port(0);
         strict.call("PING").expect("PING");
@@ -126,15 +146,12 @@ fn a_silent_node_holds_up_only_those_who_need_it_and_no_write_is_seen_before_it_
         }
     });
 
-    // All three are in one round.
-    let mut readers = [&written, &of_silent, &untouched].map(|key| (key, seated(&cluster, entry)));
-    cluster.pause(entry);
-    for (key, reader) in &mut readers {
-        reader.send(&request(&format!("GET {key}"))).expect("it is sent");
-    }
-    cluster.resume(entry);
-    let [(_, mut of_written), (_, mut waiting), (_, mut free)] = readers;
-    assert_eq!(free.reply().expect("GET"), "old".into());
+    until_relayed(&cluster, entry, || {
+        let [_, _, mut free] = ask_together(&cluster, entry, [&written, &of_silent, &untouched]);
+        assert_eq!(free.reply().expect("GET"), "old".into());
+    });
+    let relayed = figure(&cluster, &[entry], "commands_relayed");
+    let [mut of_written, mut waiting] = ask_together(&cluster, entry, [&written, &of_silent]);
     let mut local = seated(&cluster, primary);
     local.send(&request(&format!("GET {written}"))).expect("it is sent");
     [&mut of_written, &mut waiting, &mut local].into_iter().for_each(assert_silent);
@@ -143,28 +160,23 @@ fn a_silent_node_holds_up_only_those_who_need_it_and_no_write_is_seen_before_it_
     assert!(writer.reply().expect("SET").is_ok());
     let replies = [of_written, waiting, local].map(|mut reader| reader.reply().expect("GET"));
     assert_eq!(replies, ["new", "old", "new"].map(Reply::from));
+    assert_eq!(figure(&cluster, &[entry], "commands_relayed"), relayed, "the relay had given up");
 }
 
 #[test]
-fn who_gets_the_seat_of_a_killed_connection_does_not_get_its_reply() {
-    let cluster = Cluster::start_with(3, PATIENT);
-    let entry = cluster.leader().expect("a leader");
-    let slow = (entry + 1) % 3;
-    let tag = key_of(&cluster, slow);
-    let mut killer = cluster.client(entry);
-    assert!(killer.call(&format!("MSET {{{tag}}}a first {{{tag}}}b second")).expect("MSET").is_ok());
-    for _ in 0..10 {
-        let mut first = cluster.client(entry);
-        let id = first.call("CLIENT ID").expect("an id").integer().expect("a number");
-        cluster.pause(slow);
-        first.send(&request(&format!("GET {{{tag}}}a"))).expect("it is sent");
-        assert_eq!(killer.call(&format!("CLIENT KILL ID {id}")).expect("KILL"), Reply::Integer(1));
-        let mut second = seated(&cluster, entry);
-        second.send(&request(&format!("GET {{{tag}}}b"))).expect("it is sent");
-        killer.call("PING").expect("PING");
-        cluster.resume(slow);
-        assert_eq!(second.reply().expect("GET"), "second".into());
-    }
+fn a_connection_that_is_closed_while_its_read_is_under_way_is_answered_first() {
+    let cluster = Cluster::start_with(2, PATIENT);
+    let key = key_of(&cluster, 1);
+    let mut killer = cluster.client(0);
+    assert!(killer.call(&format!("SET {key} value")).expect("SET").is_ok());
+    let mut reader = cluster.client(0);
+    let id = reader.call("CLIENT ID").expect("an id").integer().expect("a number");
+    cluster.pause(0);
+    reader.send(&request(&format!("GET {key}"))).expect("it is sent");
+    killer.send(&request(&format!("CLIENT KILL ID {id}"))).expect("it is sent");
+    cluster.resume(0);
+    assert_eq!(killer.reply().expect("KILL"), Reply::Integer(1));
+    assert_eq!(reader.rest().expect("its last bytes"), (b"$5\r\nvalue\r\n".to_vec(), true));
 }
 
 #[test]

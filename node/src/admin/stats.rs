@@ -21,7 +21,7 @@ pub enum Counter {
     Commands,
     /// Those of them that ran in rows (`dispatch::short`).
     InRows,
-    /// Those of them that a relay has answered (`net::connection::relay`).
+    /// Commands that a relay has answered (`net::connection::relay`).
     Relayed,
     /// Connections accepted.
     Connections,

@@ -15,29 +15,34 @@
 use bytes::{BufMut, BytesMut};
 use korum_protocol::id::Position;
 use korum_protocol::map::{PartitionId, View};
+use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::placement::slot::SLOTS;
 use korum_protocol::resp::reply::decimal;
 use smallvec::SmallVec;
 
 use super::notable::Sampler;
-use super::short::is_stored_as_named;
+use super::short::admitting_reads;
 use crate::admin::stats::Counter;
 use crate::env::Tick;
 use crate::env::random::{Random, random};
 use crate::env::witness::{self, Answered};
 use crate::executor::worker_number;
 use crate::node::Node;
-use crate::replication::primary::{Admission, Settlement, Waits};
+use crate::replication::primary::{Settlement, Waits};
 use crate::store::keyspace::{Place, Seen};
-use crate::store::partition::{Partition, Role};
+use crate::store::partition::Partition;
 use crate::store::row::AT_ONCE;
-use crate::store::{Classes, HashPosition, StringRef};
+use crate::store::{Classes, HashPosition, SHORT_STRING_MAX, StringRef};
 
-/// Most keys of a glance: their values, of at most 1 KiB each, fit in a frame that is not cut.
+/// Most keys of a glance: whole rows, whose values fit in a frame that is not cut.
 pub const KEYS_MAX: usize = 15 * AT_ONCE;
+/// Most bytes of its sights.
+const SIGHTS_BYTES_MAX: usize = KEYS_MAX * (size_of::<u16>() + SHORT_STRING_MAX);
 
 const NOTHING: u16 = u16::MAX;
 const REFUSED: u16 = u16::MAX - 1;
+
+const _: () = assert!(SHORT_STRING_MAX < REFUSED as usize && SIGHTS_BYTES_MAX < PIECE_BYTES);
 
 /// What a glance says of one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,8 +66,9 @@ impl<'a> Sight<'a> {
         }
     }
 
+    /// Appends it; a value has at most [`SHORT_STRING_MAX`] bytes.
     #[inline(always)]
-    fn put(self, sights: &mut BytesMut) {
+    pub fn put(self, sights: &mut BytesMut) {
         match self {
             Self::Value(value) => {
                 sights.extend_from_slice(&(value.len() as u16).to_be_bytes());
@@ -77,7 +83,7 @@ impl<'a> Sight<'a> {
 /// Bytes that the sights of these keys mostly fit in.
 #[must_use]
 pub fn room_for(keys: &[u8]) -> usize {
-    4 * keys.len()
+    (4 * keys.len()).min(SIGHTS_BYTES_MAX)
 }
 
 /// Adds the key of a short request (`korum_protocol::resp::short`), which is in this slot.
@@ -87,9 +93,9 @@ pub fn put_key(keys: &mut Vec<u8>, slot: u16, key: &[u8]) {
     keys.extend_from_slice(key);
 }
 
-/// Takes the slot and the key that `keys` begin with.
+/// Takes the slot and the key that `keys` begin with; `None` if they begin with no whole one.
 #[inline]
-fn take_key<'a>(keys: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
+pub fn take_key<'a>(keys: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
     let (slot, length) = (take_number(keys).filter(|&slot| slot < SLOTS)?, take_number(keys)?);
     Some((slot, keys.split_off(..usize::from(length))?))
 }
@@ -99,6 +105,12 @@ fn take_number(bytes: &mut &[u8]) -> Option<u16> {
     let (number, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     Some(u16::from_be_bytes(*number))
+}
+
+/// Does this node answer glances? Not while somebody wants to know of single commands, or of events of keys.
+#[must_use]
+pub fn is_possible(node: &Node) -> bool {
+    !node.live.measures(true) && node.live.notify_classes() == Classes::default()
 }
 
 /// Counts sights as hits and misses of this node.
@@ -141,16 +153,14 @@ impl Glancer {
         began: Tick,
         sights: &mut BytesMut,
     ) -> Result<Tick, &'static str> {
-        // Who wants to know of single commands, or of their misses, gets them the general way.
-        let is_watched = node.live.measures(true) || node.live.notify_classes() != Classes::default();
-        let run = node.leased_run_at(began).filter(|_| !node.is_leaving() && !is_watched);
+        let run = node.leased_run_at(began).filter(|_| !node.is_leaving() && is_possible(node));
         let (view, now_ms, start) = (node.view_guard(), node.clock().wall_ms(), sights.len());
         let mut count = 0;
         while !keys.is_empty() {
             if count == KEYS_MAX {
                 return Err("too many keys for a glance");
             }
-            let mut row = Row::default();
+            let mut row = Asked::default();
             row.fill(node, &view, &mut keys).ok_or("malformed keys")?;
             count += row.keys.len();
             if run.is_some() {
@@ -165,7 +175,7 @@ impl Glancer {
         Ok(now)
     }
 
-    fn read(&mut self, node: &Node, row: &Row<'_>, now_ms: u64, sights: &mut BytesMut) {
+    fn read(&mut self, node: &Node, row: &Asked<'_>, now_ms: u64, sights: &mut BytesMut) {
         let mut held = node.store().hold(&row.places, false);
         for (at, (&key, &(id, position))) in row.keys.iter().zip(&row.places).enumerate() {
             let place = Place { key, position };
@@ -200,12 +210,7 @@ impl Glancer {
     /// Where a partition stands, if this node is its primary and a read of the key has nothing to wait for.
     #[inline]
     fn settled_position(&mut self, partition: &Partition, place: Place<'_>) -> Option<Position> {
-        let Role::Primary(primary) = &partition.role else { return None };
-        if primary.admits(false) != Admission::Ready
-            || !is_stored_as_named(partition.keyspace.databases.room(0), place)
-        {
-            return None;
-        }
+        let primary = admitting_reads(&partition.role, &partition.keyspace, place)?;
         if primary.settlement(&mut self.waits) != Settlement::Done {
             self.waits.clear();
             return None;
@@ -214,14 +219,14 @@ impl Glancer {
     }
 }
 
-/// Keys that are looked up together, and where they stand.
+/// The keys of a row, and where they stand.
 #[derive(Default)]
-struct Row<'a> {
+struct Asked<'a> {
     keys: SmallVec<[&'a [u8]; AT_ONCE]>,
     places: SmallVec<[(PartitionId, HashPosition); AT_ONCE]>,
 }
 
-impl<'a> Row<'a> {
+impl<'a> Asked<'a> {
     /// Takes the next keys; `None` if they are malformed.
     #[inline]
     fn fill(&mut self, node: &Node, view: &View, keys: &mut &'a [u8]) -> Option<()> {

@@ -26,14 +26,14 @@ use super::route::Port;
 use crate::env::witness;
 use crate::executor::worker_number;
 use crate::node::Node;
-use crate::replication::primary::Admission;
+use crate::replication::primary::{Admission, Primary};
 use crate::store::database::MARK;
 use crate::store::keyspace::{Place, Seen, seconds};
 use crate::store::limit::Room;
 use crate::store::partition::Role;
 use crate::store::partitions::Held;
 use crate::store::row::AT_ONCE;
-use crate::store::{HashPosition, StringRef, ValueRef, near};
+use crate::store::{HashPosition, Keyspace, StringRef, ValueRef, near};
 
 /// Short requests that follow each other, each with its place in the batch's input.
 pub type Requests<'a> = SmallVec<[(Range<usize>, Short<'a>); AT_ONCE]>;
@@ -154,14 +154,11 @@ impl Batch {
     #[inline]
     fn get(&mut self, partition: &mut Held<'_>, id: PartitionId, place: Place<'_>, caller: Caller) -> bool {
         let partition = &mut **partition;
-        let Role::Primary(primary) = &partition.role else { return false };
-        // What has expired is left to the general way, which waits where it cannot be removed.
-        if primary.admits(false) != Admission::Ready
-            || !is_stored_as_named(partition.keyspace.databases.room(0), place)
-        {
+        let Some(primary) = admitting_reads(&partition.role, &partition.keyspace, place) else {
             return false;
-        }
+        };
         let mut reply = ReplyWriter::holding(&mut self.out, caller.version);
+        // What has expired is left to the general way, which waits where it cannot be removed.
         let found = partition.keyspace.read_short(place, self.means.now_ms);
         let is_found = matches!(found, Seen::String(_));
         match found {
@@ -234,8 +231,20 @@ impl Batch {
     }
 }
 
+/// The primary of a partition, if that is this node and a key of database 0 may be read there as it is named.
+#[inline]
+pub(super) fn admitting_reads<'a>(
+    role: &'a Role,
+    keyspace: &Keyspace,
+    place: Place<'_>,
+) -> Option<&'a Primary> {
+    let Role::Primary(primary) = role else { return None };
+    let admits = primary.admits(false) == Admission::Ready;
+    (admits && is_stored_as_named(keyspace.databases.room(0), place)).then_some(primary)
+}
+
 /// Whether a key has in the store the name that the client gave it.
 #[inline]
-pub(super) fn is_stored_as_named(room: u8, place: Place<'_>) -> bool {
+fn is_stored_as_named(room: u8, place: Place<'_>) -> bool {
     room == 0 && place.key.first().is_some_and(|&first| first != MARK)
 }

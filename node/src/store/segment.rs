@@ -39,7 +39,7 @@ pub(super) const DEPTH_MAX: u32 = 20;
 const PACKED_ARENA_MAX: usize = 1 << 29;
 /// Longest string that is read as a short one, bytes: up to sixteen are copied while the locks of a whole row (`row`) are
 /// held, and others wait for any of them.
-pub(super) const SHORT_STRING_MAX: usize = 1 << 10;
+pub const SHORT_STRING_MAX: usize = 1 << 10;
 /// What is asked for of an entry, bytes: a key of 16 bytes with a value of 64 takes 87.
 const FETCHED_BYTES: usize = 88;
 /// So many dead bytes are not worth moving anything.

@@ -34,6 +34,8 @@ pub const TARGETS: &[Target] = &[
     #[cfg(feature = "node")]
     Target { name: "replication", run: node::replication },
     #[cfg(feature = "node")]
+    Target { name: "glance", run: node::glance },
+    #[cfg(feature = "node")]
     Target { name: "restore", run: node::restore },
     #[cfg(feature = "node")]
     Target { name: "config", run: node::config },

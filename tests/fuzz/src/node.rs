@@ -1,7 +1,9 @@
 //! What the node reads beyond the protocol: messages of replication, payloads of `RESTORE`, its configuration.
 
+use bytes::BytesMut;
 use korum_node::command::key::rdb;
 use korum_node::config::Config;
+use korum_node::dispatch::glance::{Sight, put_key, take_key};
 use korum_node::replication::effect::Effect;
 use korum_node::replication::message::{self, Answer, Body};
 use korum_protocol::peer::frame::{VERSION, VERSION_MIN};
@@ -55,4 +57,20 @@ pub fn config(input: &[u8]) {
         let again = Config::of_text(&printed).expect("what was printed can be read");
         assert_eq!(again.to_toml(), printed);
     }
+}
+
+/// The keys of a glance, and its sights: what is read is written as the bytes that it was read from.
+pub fn glance(input: &[u8]) {
+    let (mut rest, mut keys) = (input, Vec::new());
+    while let Some((slot, key)) = take_key(&mut rest) {
+        put_key(&mut keys, slot, key);
+        assert_eq!(keys.len() + rest.len(), input.len());
+    }
+    assert!(input.starts_with(&keys));
+    let (mut rest, mut sights) = (input, BytesMut::new());
+    while let Some(sight) = Sight::take(&mut rest) {
+        sight.put(&mut sights);
+        assert_eq!(sights.len() + rest.len(), input.len());
+    }
+    assert!(input.starts_with(&sights));
 }

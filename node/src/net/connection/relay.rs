@@ -3,9 +3,13 @@
 //! For: the keys of all `GET`s of a round go into one lane for each primary, this node among them, and each lane is one
 //! glance (`dispatch::glance`): one frame, one answer and full rows, however few keys each client has asked for.
 //! Not here: which connections ask, and what they do then (`round`).
+//! Next: `trips` knows whose keys are in which lane, `luck` when a connection had better not ask.
 //!
 //! A read can be repeated. So nothing is mended here: when a key is refused, or its node is gone or slow, the trip of that
 //! connection has failed, and all its requests run the general way, as if they had just come.
+
+mod luck;
+mod trips;
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,6 +25,7 @@ use korum_protocol::resp::{ReplyWriter, Short};
 use smallvec::SmallVec;
 use tokio::time::Sleep;
 
+use self::trips::{Lane, Rider, Trips};
 use crate::admin::stats::Counter;
 use crate::dispatch::glance::{self, Glancer, KEYS_MAX, Sight};
 use crate::env::Tick;
@@ -30,10 +35,10 @@ use crate::net::session::PortKind;
 use crate::node::Node;
 use crate::store::near;
 
-/// Another node's answer is waited for until this time has passed twice at most, and once at least.
+pub(super) use self::luck::Luck;
+
+/// How often the timer rings; what it finds under way twice is given up. Many round trips, and little beside a failover.
 const PATIENCE: Duration = Duration::from_millis(50);
-/// Most batches that a connection runs the general way before it tries again.
-const PAUSE_MAX: u16 = 1024;
 
 /// The lanes of one worker, and the trips of its seats.
 #[derive(Default)]
@@ -53,21 +58,6 @@ pub(super) struct Relay {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// The keys for one node, and whose they are.
-#[derive(Default)]
-struct Lane {
-    keys: Vec<u8>,
-    riders: Vec<Rider>,
-}
-
-/// So many keys of a lane, which follow each other, are one part of a trip.
-struct Rider {
-    seat: usize,
-    ticket: u64,
-    part: u8,
-    count: u8,
-}
-
 /// The lane to another node, and what is under way there, the oldest first.
 struct Route {
     peer: NodeId,
@@ -82,30 +72,6 @@ struct Flight {
     is_late: bool,
 }
 
-#[derive(Default)]
-struct Trips {
-    by_seat: Vec<Trip>,
-    /// The last one that was handed out.
-    ticket: u64,
-    /// Seats whose trips have ended, and whether well.
-    ended: Vec<(usize, bool)>,
-}
-
-/// The requests of one connection, from their keys to their replies.
-#[derive(Default)]
-struct Trip {
-    /// What comes with another ticket is for a trip that has ended.
-    ticket: u64,
-    /// The part of each request.
-    order: SmallVec<[u8; 16]>,
-    /// The sights of each part.
-    parts: SmallVec<[Bytes; 3]>,
-    /// The part that this node answers.
-    own: Option<u8>,
-    /// Parts that have not come.
-    missing: usize,
-}
-
 /// What was written for a trip.
 pub(super) struct Written {
     /// Replies.
@@ -115,8 +81,8 @@ pub(super) struct Written {
 }
 
 impl Relay {
-    /// Looks at what a connection has sent; true if that is nothing but `GET`s, few enough for a trip.
-    pub(super) fn reads(&mut self, input: &[u8]) -> bool {
+    /// Notes the keys of what a connection has sent; true if that is nothing but `GET`s, few enough for a trip.
+    pub(super) fn note_keys(&mut self, input: &[u8]) -> bool {
         self.asked.clear();
         let mut at = 0;
         while self.asked.len() < KEYS_MAX
@@ -129,12 +95,12 @@ impl Relay {
         at == input.len()
     }
 
-    /// Must the lanes [depart](Self::depart) before they take what was looked at last?
+    /// Must the lanes [depart](Self::depart) before they take the keys that were noted last?
     pub(super) fn is_full(&self) -> bool {
         self.count + self.asked.len() > KEYS_MAX
     }
 
-    /// Begins the trip of what was looked at last. Keys that nobody else may be asked for are left to this node.
+    /// Begins the trip of the keys that were noted last. Those that nobody else may be asked for are left to this node.
     pub(super) fn board(&mut self, node: &Node, view: &View, seat: usize, input: &[u8], port: PortKind) {
         let partition = |slot| view.partition_of_slot(slot);
         let is_here = |slot| port == PortKind::Cluster || node.store().is_served(partition(slot));
@@ -254,155 +220,4 @@ fn lane_to(routes: &mut Vec<Route>, peer: NodeId) -> &mut Lane {
         routes.len() - 1
     });
     &mut routes[at].lane
-}
-
-impl Lane {
-    /// The next key is of this trip; gives the part that it belongs to.
-    #[inline]
-    fn add(&mut self, seat: usize, trip: &mut Trip) -> u8 {
-        if let Some(rider) = self.riders.last_mut().filter(|rider| rider.ticket == trip.ticket) {
-            rider.count += 1;
-            return rider.part;
-        }
-        let part = trip.parts.len() as u8;
-        self.riders.push(Rider { seat, ticket: trip.ticket, part, count: 1 });
-        trip.parts.push(Bytes::new());
-        trip.missing += 1;
-        part
-    }
-}
-
-impl Trips {
-    fn begin(&mut self, seat: usize) -> &mut Trip {
-        if self.by_seat.len() <= seat {
-            self.by_seat.resize_with(seat + 1, Trip::default);
-        }
-        self.ticket += 1;
-        let trip = &mut self.by_seat[seat];
-        (trip.ticket, trip.own, trip.missing) = (self.ticket, None, 0);
-        trip.order.clear();
-        trip.parts.clear();
-        trip
-    }
-
-    /// Hands the sights of a lane to its riders. Those for which one is refused, malformed or missing have failed.
-    fn arrive(&mut self, riders: &[Rider], sights: &Bytes) {
-        let mut rest = &sights[..];
-        for rider in riders {
-            let (start, mut is_whole) = (sights.len() - rest.len(), true);
-            for _ in 0..rider.count {
-                let sight = Sight::take(&mut rest);
-                is_whole &= matches!(sight, Some(Sight::Value(_) | Sight::Nothing));
-                if sight.is_none() {
-                    rest = &[];
-                }
-            }
-            let trip = &mut self.by_seat[rider.seat];
-            if trip.ticket != rider.ticket {
-                continue;
-            }
-            if is_whole {
-                trip.parts[usize::from(rider.part)] = sights.slice(start..sights.len() - rest.len());
-                trip.missing -= 1;
-            }
-            if !is_whole || trip.missing == 0 {
-                trip.ticket = 0;
-                self.ended.push((rider.seat, is_whole));
-            }
-        }
-    }
-}
-
-/// Keeps a connection whose trips fail from paying for most of its reads twice.
-#[derive(Default)]
-pub(super) struct Luck {
-    /// Batches that it runs the general way before its next trip.
-    pause: u16,
-    /// The pause after the last failure; each trip that ends well takes one off.
-    penalty: u16,
-}
-
-impl Luck {
-    /// May this batch be a trip?
-    pub(super) fn allows(&mut self) -> bool {
-        let allows = self.pause == 0;
-        self.pause = self.pause.saturating_sub(1);
-        allows
-    }
-
-    /// A trip has ended.
-    pub(super) fn note(&mut self, is_well: bool) {
-        if is_well {
-            self.penalty = self.penalty.saturating_sub(1);
-        } else {
-            self.penalty = (2 * self.penalty + 2).min(PAUSE_MAX);
-            self.pause = self.penalty;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const VALUE: &[u8] = b"\0\x01v";
-    const NOTHING: &[u8] = b"\xFF\xFF";
-    const REFUSED: &[u8] = b"\xFF\xFE";
-
-    /// Begins a trip whose keys go to these lanes.
-    fn board(trips: &mut Trips, lanes: &mut [Lane; 2], seat: usize, keys: &[usize]) {
-        let trip = trips.begin(seat);
-        keys.iter().for_each(|&lane| _ = lanes[lane].add(seat, trip));
-    }
-
-    /// The trips that end when a lane gets these sights.
-    fn arrive(trips: &mut Trips, lane: &mut Lane, sights: &[&[u8]]) -> Vec<(usize, bool)> {
-        trips.arrive(&std::mem::take(&mut lane.riders), &sights.concat().into());
-        std::mem::take(&mut trips.ended)
-    }
-
-    #[test]
-    fn a_trip_ends_with_its_last_part_or_its_first_refusal_whatever_the_others_do() {
-        let (mut trips, mut lanes) = (Trips::default(), <[Lane; 2]>::default());
-        board(&mut trips, &mut lanes, 0, &[0, 1, 0]);
-        board(&mut trips, &mut lanes, 1, &[0, 0, 1]);
-        board(&mut trips, &mut lanes, 2, &[0]);
-        let first = [VALUE, NOTHING, REFUSED, VALUE, NOTHING];
-        assert_eq!(arrive(&mut trips, &mut lanes[0], &first), [(1, false), (2, true)]);
-        assert_eq!(trips.by_seat[2].parts[..], [NOTHING]);
-        assert_eq!(arrive(&mut trips, &mut lanes[1], &[VALUE, VALUE]), [(0, true)]);
-        assert_eq!(trips.by_seat[0].parts[..], [&[VALUE, NOTHING].concat()[..], VALUE]);
-    }
-
-    #[test]
-    fn what_comes_for_an_earlier_trip_of_a_seat_is_not_taken_for_the_present_one() {
-        let (mut trips, mut lanes) = (Trips::default(), <[Lane; 2]>::default());
-        board(&mut trips, &mut lanes, 0, &[0]);
-        board(&mut trips, &mut lanes, 0, &[0]);
-        assert_eq!(arrive(&mut trips, &mut lanes[0], &[VALUE, NOTHING]), [(0, true)]);
-        assert_eq!(trips.by_seat[0].parts[..], [NOTHING]);
-    }
-
-    #[test]
-    fn nothing_behind_a_sight_that_is_cut_is_believed() {
-        let (mut trips, mut lanes) = (Trips::default(), <[Lane; 2]>::default());
-        (0..3).for_each(|seat| board(&mut trips, &mut lanes, seat, &[0]));
-        let ended = arrive(&mut trips, &mut lanes[0], &[VALUE, b"\0\x09", VALUE]);
-        assert_eq!(ended, [(0, true), (1, false), (2, false)]);
-    }
-
-    #[test]
-    fn few_trips_are_made_where_many_fail_and_nearly_all_where_few_do() {
-        let trips = |one_fails_of: usize| {
-            let (mut luck, mut trips) = (Luck::default(), 0);
-            for _ in 0..100_000 {
-                if luck.allows() {
-                    trips += 1;
-                    luck.note(trips % one_fails_of != 0);
-                }
-            }
-            trips
-        };
-        assert!(trips(1) < 200 && trips(2) < 400 && trips(100) > 95_000);
-    }
 }

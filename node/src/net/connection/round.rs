@@ -3,7 +3,8 @@
 //! For: a round, in which all that were sent something read, then all run, then all write. Each system call leaves the
 //! processor's caches cold, so hardly anything is done between two of them; what the keys of all lead to is fetched at
 //! once; and a client of many connections wakes up once, not for each reply.
-//! Not here: anything that has to wait. For that a connection goes back to its own task, with what is `Due`.
+//! Not here: reads of other nodes' keys (`relay`); anything else that has to wait, for which a connection goes back to its
+//! own task, with what is `Due`.
 //!
 //! ```text
 //!                                                                 ┌─ only reads ─► relay ─┐
@@ -32,7 +33,7 @@ use crate::node::Node;
 use crate::store::HashPosition;
 use crate::store::row::AT_ONCE;
 
-/// Connections of one round: what their keys lead to fits in the caches of a core, and tokio lets a task read so often.
+/// Connections that read in one round: what their keys lead to fits in the caches of a core, and tokio lets a task read so often.
 const MEMBERS_MAX: usize = 64;
 /// When a round has run commands for so long, those that are left run in their own tasks, and answers leave.
 const RUNNING_MAX: Duration = Duration::from_millis(2);
@@ -140,14 +141,19 @@ impl Seat {
             chair.connection = Some(connection);
         }
         self.client.woken().await;
-        let chair = &mut lock(&self.table.chairs).all[self.number];
-        let connection = chair.connection.take().expect("a round puts back what it takes");
+        let (mut connection, awaits) = {
+            let chair = &mut lock(&self.table.chairs).all[self.number];
+            let connection = chair.connection.take().expect("a round puts back what it takes");
+            (connection, std::mem::replace(&mut chair.awaits, Awaits::Request))
+        };
         connection.rise();
-        match std::mem::replace(&mut chair.awaits, Awaits::Request) {
-            Awaits::Request => (connection, Due::Look),
-            Awaits::Relay => (connection, Due::Run),
-            Awaits::Task(due) => (connection, due),
-        }
+        let due = match awaits {
+            Awaits::Request => Due::Look,
+            // What has begun is answered, also if it is woken to be closed.
+            Awaits::Relay => Due::Answer(connection.take_batch(connection.node.clock().now())),
+            Awaits::Task(due) => due,
+        };
+        (connection, due)
     }
 }
 
@@ -251,7 +257,7 @@ impl Round {
             let Member { seat, connection, due } = &mut member;
             if !matches!(due, Due::Run)
                 || now.since(began) > RUNNING_MAX
-                || !self.relay.reads(&connection.input)
+                || !self.relay.note_keys(&connection.input)
                 || !connection.may_be_relayed(&view)
             {
                 self.members.push(member);

@@ -17,7 +17,9 @@ use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
 use crate::dispatch::transaction::{self, apart};
-use crate::dispatch::{Caller, admit, alone, blocking, functions, rights, scripts, short, slices, track};
+use crate::dispatch::{
+    Caller, admit, alone, blocking, functions, glance, rights, scripts, short, slices, track,
+};
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::ahead::{Next, WORTH_IT, short_requests};
@@ -69,6 +71,7 @@ impl Connection {
             && self.takes_the_short_way()
             && self.takes_short_rows()
             && !self.session.no_touch
+            && glance::is_possible(&self.node)
             && self.luck.allows()
     }
 
