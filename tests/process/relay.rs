@@ -180,6 +180,13 @@ fn a_connection_that_is_closed_while_its_read_is_under_way_is_answered_first() {
 }
 
 #[test]
+fn reads_are_relayed_again_when_a_pause_has_run_out() {
+    let cluster = Cluster::start(1);
+    assert!(cluster.client(0).call("CLIENT PAUSE 10 WRITE").expect("PAUSE").is_ok());
+    until_relayed(&cluster, 0, || assert_eq!(seated(&cluster, 0).call("GET key").expect("GET"), Reply::Null));
+}
+
+#[test]
 fn nodes_of_an_earlier_release_are_asked_the_general_way() {
     let cluster = Cluster::start_older(2);
     let key = key_of(&cluster, 1);

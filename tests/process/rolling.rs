@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::resp::request;
 use korum_tests::harness::writers::{Load, Writers, assert_no_errors, assert_nothing_lost};
 use korum_tests::harness::{alone, wait};
 
@@ -61,6 +62,28 @@ fn a_cluster_that_misses_a_copy_says_no() {
     });
     cluster.launch_again(2, false);
     wait_safe_to_stop(&cluster, 0);
+}
+
+#[test]
+fn a_node_that_stops_while_another_is_slow_hands_over_when_that_is_back() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(3, &["--lease", "5s"]);
+    let leader = cluster.leader().expect("a leader");
+    let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let mut keys = (0..).map(|number| format!("key:{number}"));
+    let key = keys.find(|key| cluster.primary_of(key) == leader).expect("one");
+    let mut client = cluster.client(other);
+    assert!(client.call(&format!("SET {key} value")).expect("SET").is_ok());
+
+    cluster.pause(slow);
+    cluster.client(leader).send(&request("SHUTDOWN")).expect("it is sent");
+    // The fault: longer than it is asked whether it is there.
+    std::thread::sleep(Duration::from_millis(400));
+    cluster.resume(slow);
+    let resumed = Instant::now();
+    assert_eq!(client.call(&format!("GET {key}")).expect("GET"), "value".into());
+    assert!(cluster.wait_ended(leader, PATIENCE));
+    assert!(resumed.elapsed() < Duration::from_secs(4), "it ended after {:?}", resumed.elapsed());
 }
 
 fn load(name: &'static str) -> Load {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::apply::SETTING_VERSION;
-use korum_protocol::map::{ClusterMap, Liveness, MapChange, Refusal, Registration, View};
+use korum_protocol::map::{ClusterMap, Liveness, MapChange, NodeRecord, Refusal, Registration};
 use korum_protocol::peer::message::{
     ControlReply, ControlRequest, EVIDENCE_MAX, Evidence, Heartbeat, HeartbeatReply, LeaderHint, Purpose,
 };
@@ -329,26 +329,38 @@ impl Drop for Departing<'_> {
 }
 
 /// Who takes over has to be there. One that ended a moment ago and is still shown up would be left as the only holder of
-/// what both had: so it is marked down first. For a bounded time.
+/// what both had: so it is marked down first, unless it shows that it was only slow. For a bounded time.
 async fn see_heirs(shared: &Shared, leaving: NodeId) {
     let Some(view) = shared.view() else { return };
     let is_heir = |node: &NodeId| *node != leaving && *node != shared.me();
-    let mut gone = Vec::new();
+    let mut missing = Vec::new();
     for (&node, record) in view.map.nodes.iter().filter(|(node, record)| is_heir(node) && record.is_up()) {
         let address = shared.rpc.address_of(node).unwrap_or_else(|| peer_address(&record.addresses));
-        if exchange(shared, node, &address, ControlRequest::WhoLeads, HEIR).await.is_err() {
+        if !is_there(shared, node, &address).await {
             let incarnation = record.incarnation;
             shared.report(PeerEvent { node, incarnation: Some(incarnation), trouble: Trouble::Broken });
-            gone.push((node, incarnation));
+            missing.push((node, incarnation, address));
         }
     }
-    let stays = |view: &ClusterMap, (node, run): &(NodeId, Incarnation)| {
-        view.nodes.get(node).is_some_and(|record| record.is_up() && record.incarnation == *run)
+    let missed = shared.clock.now();
+    let all = async {
+        for (node, run, address) in &missing {
+            let is_up = |record: &NodeRecord| record.is_up() && record.incarnation == *run;
+            while shared.view().is_some_and(|view| view.map.nodes.get(node).is_some_and(is_up)) {
+                // A heartbeat alone may have been under way when it ended, an answer alone may be its next run's.
+                let is_heard = lock(&shared.leading).watch.has_heard_since(*node, *run, missed);
+                if is_heard && is_there(shared, *node, address).await {
+                    break;
+                }
+                sleep(TURN).await;
+            }
+        }
     };
-    let are_gone = |view: &Option<Arc<View>>| {
-        view.as_ref().is_some_and(|view| !gone.iter().any(|one| stays(&view.map, one)))
-    };
-    let _ = timeout(HEIRS_GONE, shared.consensus.views().wait_for(are_gone)).await;
+    let _ = timeout(HEIRS_GONE, all).await;
+}
+
+async fn is_there(shared: &Shared, node: NodeId, address: &str) -> bool {
+    exchange(shared, node, address, ControlRequest::WhoLeads, HEIR).await.is_ok()
 }
 
 async fn agree(shared: &Shared, change: MapChange) -> ControlReply {

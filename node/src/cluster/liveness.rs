@@ -184,6 +184,12 @@ impl Watch {
         seen.is_some_and(|seen| seen.heard.is_some() && seen.epoch >= epoch)
     }
 
+    /// Has a heartbeat of this run arrived after that moment?
+    #[must_use]
+    pub fn has_heard_since(&self, node: NodeId, incarnation: Incarnation, moment: Tick) -> bool {
+        self.seen.get(&node).is_some_and(|seen| seen.incarnation == incarnation && seen.heard > Some(moment))
+    }
+
     /// The leader's own dial, begun at `began`, proved that the process of this run is gone.
     pub fn gone(&mut self, node: NodeId, incarnation: Incarnation, began: Tick) {
         let seen = self.entry(node, incarnation);

@@ -236,7 +236,11 @@ impl Registry {
 
     /// The pause that holds now, and its end.
     pub fn paused(&self, now: Tick) -> Option<(Tick, PauseMode)> {
-        self.pause.lock().unwrap_or_else(PoisonError::into_inner).filter(|(end, _)| *end > now)
+        let mut pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner);
+        if pause.take_if(|(end, _)| *end <= now).is_some() {
+            self.has_pause.store(false, Relaxed);
+        }
+        *pause
     }
 }
 
