@@ -195,8 +195,7 @@ fn waiters_go_with_the_partition_when_its_primary_dies() {
     let _alone = alone();
     let mut cluster = Cluster::start(3);
     // The first node serves it, and nobody else uses that node.
-    let key =
-        (0..).map(|number| format!("queue{number}")).find(|key| cluster.primary_of(key) == 0).expect("one");
+    let key = cluster.key_of("queue", 0);
     deliver(&mut cluster, std::slice::from_ref(&key), true, |cluster| {
         cluster.kill(0);
         wait_served_elsewhere(cluster, &key);
@@ -232,8 +231,7 @@ fn whose_time_ends_while_nobody_serves_its_key_is_not_told_that_there_is_nothing
 fn those_who_wait_long_are_served_by_the_next_primary() {
     let _alone = alone();
     let mut cluster = Cluster::start(3);
-    let key =
-        (0..).map(|number| format!("queue{number}")).find(|key| cluster.primary_of(key) == 0).expect("one");
+    let key = cluster.key_of("queue", 0);
     let waiters: Vec<_> =
         (0..4).map(|number| waiter(&cluster, 1 + number % 2, &format!("BLPOP {key} 0"))).collect();
     wait_blocked(&cluster, 4);
@@ -254,8 +252,7 @@ fn those_who_wait_long_are_served_by_the_next_primary() {
 fn waiters_go_with_the_partition_when_it_moves() {
     let _alone = alone();
     let mut cluster = Cluster::start(3);
-    let key =
-        (0..).map(|number| format!("queue{number}")).find(|key| cluster.primary_of(key) == 2).expect("one");
+    let key = cluster.key_of("queue", 2);
     let nodes = [0, 1];
     let line = format!("BLPOP {key} 0");
     let waiters: Vec<_> = (0..4).map(|number| waiter(&cluster, nodes[number % 2], &line)).collect();

@@ -55,10 +55,6 @@ fn until_relayed(cluster: &Cluster, node: usize, mut read: impl FnMut()) {
     });
 }
 
-fn key_of(cluster: &Cluster, primary: usize) -> String {
-    (0..).map(|number| format!("key:{number}")).find(|key| cluster.primary_of(key) == primary).expect("one")
-}
-
 fn assert_silent(client: &mut Connection) {
     client.patience(SILENCE).expect("a timeout");
     let reply = client.reply();
@@ -108,7 +104,7 @@ fn what_a_glance_cannot_tell_is_answered_the_general_way() {
     let cluster = Cluster::start(3);
     let (mut writer, long) = (cluster.client(0), "x".repeat(1025));
     for primary in 0..3 {
-        let tag = key_of(&cluster, primary);
+        let tag = cluster.key_of("key:", primary);
         let [short, longer, list] = ["short", "long", "list"].map(|name| format!("{{{tag}}}{name}"));
         for write in [format!("SET {short} v"), format!("SET {longer} {long}"), format!("RPUSH {list} a")] {
             assert_eq!(writer.call(&write).expect("a reply").error(), None);
@@ -130,9 +126,8 @@ fn a_silent_node_holds_up_only_those_who_need_it_and_no_write_is_seen_before_it_
     let cluster = Cluster::start_with(3, &[PATIENT, &["--replication", "3"]].concat());
     let leader = cluster.leader().expect("a leader");
     let [entry, primary, silent] = [0, 1, 2].map(|step| (leader + step) % 3);
-    let (written, of_silent) = (key_of(&cluster, primary), key_of(&cluster, silent));
-    let mut others = (0..).map(|number| format!("other:{number}"));
-    let untouched = others.find(|key| cluster.primary_of(key) == primary).expect("one");
+    let (written, of_silent) = (cluster.key_of("key:", primary), cluster.key_of("key:", silent));
+    let untouched = cluster.key_of("other:", primary);
     for key in [&written, &of_silent, &untouched] {
         assert!(cluster.client(entry).call(&format!("SET {key} old")).expect("SET").is_ok());
     }
@@ -166,7 +161,7 @@ fn a_silent_node_holds_up_only_those_who_need_it_and_no_write_is_seen_before_it_
 #[test]
 fn a_connection_that_is_closed_while_its_read_is_under_way_is_answered_first() {
     let cluster = Cluster::start_with(2, PATIENT);
-    let key = key_of(&cluster, 1);
+    let key = cluster.key_of("key:", 1);
     let mut killer = cluster.client(0);
     assert!(killer.call(&format!("SET {key} value")).expect("SET").is_ok());
     let mut reader = cluster.client(0);
@@ -189,7 +184,7 @@ fn reads_are_relayed_again_when_a_pause_has_run_out() {
 #[test]
 fn nodes_of_an_earlier_release_are_asked_the_general_way() {
     let cluster = Cluster::start_older(2);
-    let key = key_of(&cluster, 1);
+    let key = cluster.key_of("key:", 1);
     let mut client = cluster.client(0);
     assert!(client.call(&format!("SET {key} value")).expect("SET").is_ok());
     assert_eq!(client.call(&format!("GET {key}")).expect("GET"), "value".into());

@@ -70,8 +70,7 @@ fn a_node_that_stops_while_another_is_slow_hands_over_when_that_is_back() {
     let mut cluster = Cluster::start_with(3, &["--lease", "5s"]);
     let leader = cluster.leader().expect("a leader");
     let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let mut keys = (0..).map(|number| format!("key:{number}"));
-    let key = keys.find(|key| cluster.primary_of(key) == leader).expect("one");
+    let key = cluster.key_of("key:", leader);
     let mut client = cluster.client(other);
     assert!(client.call(&format!("SET {key} value")).expect("SET").is_ok());
 

@@ -93,7 +93,7 @@ fn a_script_without_an_end_is_killed_from_every_node() {
         let set = cluster.client(index).call("CONFIG SET lua-time-limit 60000");
         assert!(set.expect("CONFIG").is_ok());
     }
-    let key = (0..).map(|number| format!("k{number}")).find(|key| cluster.primary_of(key) == 1).expect("one");
+    let key = cluster.key_of("k", 1);
     for (asked, killer) in [(1, 1), (0, 2), (2, 1), (1, 0)] {
         let mut busy = cluster.client(asked);
         busy.patience(PATIENCE).expect("a timeout");

@@ -363,6 +363,13 @@ impl Cluster {
             .expect("a primary of the slot")
     }
 
+    /// The first key of `prefix` and a number that this node serves.
+    #[must_use]
+    pub fn key_of(&self, prefix: &str, primary: usize) -> String {
+        let mut keys = (0..).map(|number| format!("{prefix}{number}"));
+        keys.find(|key| self.primary_of(key) == primary).expect("numbers do not end")
+    }
+
     /// The node's id, 40 hex digits.
     #[must_use]
     pub fn id(&self, index: usize) -> String {
