@@ -32,6 +32,8 @@ const HEIRS_GONE: Duration = Duration::from_secs(6);
 const TURN: Duration = Duration::from_millis(1);
 /// Longest time to reach a node at the address that it registers.
 const REACH: Duration = Duration::from_secs(1);
+/// Longest time that a leader who goes waits for agreements under way; without a quorum they do not come.
+const LAST_ANSWERS: Duration = Duration::from_millis(500);
 
 /// Decodes, answers, encodes.
 pub(super) async fn handle(shared: &Arc<Shared>, from: NodeId, is_member: bool, request: Bytes) -> Bytes {
@@ -363,7 +365,18 @@ async fn is_there(shared: &Shared, node: NodeId, address: &str) -> bool {
     exchange(shared, node, address, ControlRequest::WhoLeads, HEIR).await.is_ok()
 }
 
+/// Takes no more proposals, and returns when those that it has taken are answered: for a leader that is about to go.
+/// Whoever lost an answer could not tell whether a change was their own.
+pub(super) async fn retire(shared: &Shared) {
+    if let Ok(mut takes) = timeout(LAST_ANSWERS, shared.takes_proposals.write()).await {
+        *takes = false;
+    }
+}
+
 async fn agree(shared: &Shared, change: MapChange) -> ControlReply {
+    let Some(_taken) = shared.takes_proposals.try_read().ok().filter(|takes| **takes) else {
+        return ControlReply::NotLeader(LeaderHint { leader: None, address: None });
+    };
     match shared.consensus.propose(change).await {
         Ok(epoch) => ControlReply::Proposed { epoch },
         Err(error) => failed(shared, error),

@@ -13,6 +13,7 @@ use korum_protocol::map::apply::SETTING_VERSION;
 use korum_protocol::map::{LossPolicy, MapChange, NodeRecord, View};
 use tokio::time::{sleep, timeout};
 
+use super::control;
 use super::lease::Timing;
 use super::liveness::{Decision, Why};
 use super::membership::{Situation, Step, next_step};
@@ -194,7 +195,12 @@ async fn take(shared: Arc<Shared>, step: Step, view: Arc<View>) {
             }
             Step::SetVoters(voters) => consensus.set_voters(voters.clone()).await,
             Step::Forget(node) => consensus.propose(MapChange::Forget { node: *node }).await.map(drop),
-            Step::Remove(node) => consensus.remove(*node).await,
+            Step::Remove(node) => {
+                if *node == shared.me() {
+                    control::retire(&shared).await;
+                }
+                consensus.remove(*node).await
+            }
         }
     };
     let result = timeout(STEP, work).await.unwrap_or(Err(ProposeError::Unknown("it took too long".into())));

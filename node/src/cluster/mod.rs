@@ -379,11 +379,12 @@ impl Cluster {
         others
     }
 
-    /// Stops at once; the others find out by themselves. Waits until all is written. The data directory is free when
-    /// what is returned is dropped.
+    /// Answers the proposals that it has taken, and stops; the others find out by themselves. Waits until all is written.
+    /// The data directory is free when what is returned is dropped.
     pub async fn shutdown(&self) -> Option<identity::Identity> {
         self.shared.standing.send_replace(Standing::Left);
         self.shared.lease.give_back();
+        control::retire(&self.shared).await;
         drop(lock(&self.stop).take());
         let mut ended = self.ended.clone();
         let _ = ended.wait_for(|ended| *ended).await;

@@ -1,6 +1,6 @@
 //! What the tasks of this room share.
 //!
-//! For: one value that every task holds; the locks in it are short and never held across an await.
+//! For: one value that every task holds; the mutexes in it are short and never held across an await.
 //! Not here: anything that decides.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::{Addresses, Registration, View};
 use korum_protocol::peer::message::LeaderHint;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, RwLock, mpsc, watch};
 
 use super::identity::Identity;
 use super::lease::{Grants, Lease, Timing};
@@ -57,6 +57,8 @@ pub(super) struct Shared {
     pub known_epoch: AtomicU64,
     /// What this node knows as leader.
     pub leading: Mutex<Leading>,
+    /// Does it take proposals when it leads? Each one holds this until it is answered.
+    pub takes_proposals: RwLock<bool>,
     /// What this node has seen of others.
     pub evidence: Mutex<EvidenceLog>,
     /// Whom another node named as the leader, when Raft does not know.

@@ -1,12 +1,13 @@
 //! Whole clusters in one process, on loopback ports and real disks.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use korum_protocol::map::NodeRecord;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinSet;
 
 use super::*;
 use crate::env::transport::TcpListener;
@@ -91,6 +92,12 @@ impl Node {
 
     async fn sees_down(&self, node: NodeId) -> Duration {
         self.sees("a node down", |view| !record(view, node).is_up()).await
+    }
+
+    /// Does Raft, as it is known here, go on without another node?
+    fn is_rid_of(&self, node: NodeId) -> bool {
+        let raft = self.cluster.consensus().voters();
+        !raft.voters.contains(&node) && !raft.learners.contains(&node)
     }
 
     fn is_serving(&self) -> bool {
@@ -336,6 +343,37 @@ async fn any_node_may_propose_and_forgotten_nodes_leave_raft() {
 }
 
 #[tokio::test]
+async fn a_leader_that_goes_answers_every_proposal_that_it_has_taken() {
+    for is_forgotten in [false, true] {
+        let mut nodes = three().await;
+        let leader = nodes.remove(leader_of(&nodes));
+        let is_over = Arc::new(AtomicBool::new(false));
+        let mut proposers = JoinSet::new();
+        for number in 0..8 {
+            let (cluster, is_over) = (Arc::clone(&nodes[number % 2].cluster), Arc::clone(&is_over));
+            // Each change holds once only: one that is repeated after its answer was lost is refused.
+            proposers.spawn(async move {
+                let mut seen = Epoch(0);
+                for round in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                    let (name, rules) = (format!("user{number}"), Some(format!("on ~{round}")));
+                    seen = cluster.propose(MapChange::SetUser { name, seen, rules }, LONG).await.unwrap();
+                }
+            });
+        }
+        nodes[0].sees("users", |view| view.users.get("user7").is_some()).await;
+        leader.cluster.leave(Why::Left).await;
+        if is_forgotten {
+            let node = leader.cluster.id();
+            nodes[0].cluster.propose(MapChange::Forget { node }, LONG).await.unwrap();
+            until("Raft without it", || nodes[0].is_rid_of(node)).await;
+        }
+        leader.cluster.shutdown().await;
+        is_over.store(true, Ordering::Relaxed);
+        proposers.join_all().await;
+    }
+}
+
+#[tokio::test]
 async fn a_leader_that_was_forgotten_hears_of_it_when_it_comes_back() {
     let mut nodes = three().await;
     let leader = nodes.remove(leader_of(&nodes));
@@ -343,13 +381,7 @@ async fn a_leader_that_was_forgotten_hears_of_it_when_it_comes_back() {
     let (dir, address) = leader.kill().await;
     nodes[0].sees_down(id).await;
     nodes[0].cluster.propose(MapChange::Forget { node: id }, LONG).await.unwrap();
-    until("Raft without it", || {
-        nodes.iter().all(|node| {
-            let raft = node.cluster.consensus().voters();
-            !raft.voters.contains(&id) && !raft.learners.contains(&id)
-        })
-    })
-    .await;
+    until("Raft without it", || nodes.iter().all(|node| node.is_rid_of(id))).await;
     // Its own log says that it leads.
     let back = start_in(dir, &address, &[]).await;
     let mut standing = back.cluster.standing();
