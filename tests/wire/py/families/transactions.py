@@ -15,13 +15,13 @@ class Transactions(Family):
         return made if isinstance(made[0], list) else [made]
 
     def plain(self):
-        """A command on one of its keys, whose reply does not depend on the moment."""
+        """A command on one of its keys, whose reply depends neither on the moment nor on the order of fields."""
         words, key = self.words, self.key()
         return self.any(
             [b"SET", key, words.value()], [b"SET", key, words.value(), b"GET"], [b"SET", key, words.value(), self.any(b"NX", b"XX")],
             [b"GET", key], [b"GETDEL", key], [b"APPEND", key, words.value() + b"."], [b"INCRBY", key, words.integer()], [b"INCR", key],
             [b"STRLEN", key], [b"DEL", key, self.key()], [b"EXISTS", key, self.key()], [b"MGET", key, self.key()],
-            [b"HSET", key, b"f", words.value()], [b"HGETALL", key], [b"TYPE", key], [b"PERSIST", key],
+            [b"HSET", key, b"f", words.value()], [b"HMGET", key, b"f", b"g"], [b"TYPE", key], [b"PERSIST", key],
         )
 
     def script(self):
@@ -30,9 +30,7 @@ class Transactions(Family):
                           b"local r = redis.pcall(unpack(ARGV)) return {type(r), r, {r}}",
                           b"local ok, r = pcall(redis.call, unpack(ARGV)) return {ok, r}",
                           b"redis.setresp(3) return redis.call(unpack(ARGV))")
-        command = self.plain()
-        # the order of fields is each server's own
-        return [b"EVAL", script, b"1", self.key()] + (command if command[0] != b"HGETALL" else [b"GET", self.key()])
+        return [b"EVAL", script, b"1", self.key()] + self.plain()
 
     def transaction(self):
         """Commands between MULTI and EXEC, perhaps one that spoils them, perhaps on a condition."""
