@@ -118,7 +118,7 @@ impl Node {
     ) -> std::io::Result<Arc<Self>> {
         let seed = view.map.placement_seed ^ view.map.cluster_id.0;
         let store =
-            recalled.unwrap_or_else(|| Store::new(view.map.partitions, seed, config.limits.backlog as usize));
+            recalled.unwrap_or_else(|| Store::new(view.map.partitions, seed, config.limits.backlog_bytes()));
         if (store.seed(), store.len()) != (seed, view.map.partitions as usize) {
             return Err(std::io::Error::other(
                 "the saved copies are of another cluster; start again without them",

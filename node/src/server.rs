@@ -269,7 +269,7 @@ async fn live(
 fn recalling(config: &Config, clock: &Clock) -> (Arc<Mutex<Option<Store>>>, Recall) {
     let recalled = Arc::new(Mutex::new(None));
     let (slot, clock) = (Arc::clone(&recalled), clock.clone());
-    let (dir, backlog_bytes) = (config.storage.dir.clone(), config.limits.backlog as usize);
+    let (dir, backlog_bytes) = (config.storage.dir.clone(), config.limits.backlog_bytes());
     let recall = move |node, run| {
         let second = seconds(clock.wall_ms());
         let Some(Recalled { author, store }) = saved::recall(&dir, node, run, backlog_bytes, second)? else {

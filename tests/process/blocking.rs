@@ -20,17 +20,11 @@ fn waiter(cluster: &Cluster, index: usize, line: &str) -> JoinHandle<std::io::Re
 }
 
 /// How many clients of all nodes wait, and how many commands stand in queues.
-fn blocked(cluster: &Cluster) -> (i64, i64) {
-    let of = |index: usize, name: &str| {
-        let info = cluster.client(index).call("INFO all").expect("INFO").text();
-        let line = info.lines().find_map(|line| line.strip_prefix(name)).expect("the line");
-        line.trim().parse::<i64>().expect("a number")
-    };
-    let sum = |name: &str| cluster.running().into_iter().map(|index| of(index, name)).sum();
-    (sum("blocked_clients:"), sum("commands_waiting:"))
+fn blocked(cluster: &Cluster) -> (u64, u64) {
+    (cluster.figure("blocked_clients"), cluster.figure("commands_waiting"))
 }
 
-fn wait_blocked(cluster: &Cluster, count: i64) {
+fn wait_blocked(cluster: &Cluster, count: u64) {
     // That a client waits is said a moment before it stands in the queue of another node.
     wait::until("all of them wait", PATIENCE, || match blocked(cluster) {
         found if found == (count, count) => Ok(()),
@@ -50,7 +44,7 @@ fn whoever_waits_is_served_in_order_through_every_node() {
         let mut waiters = Vec::new();
         for number in 0..6 {
             waiters.push(waiter(&cluster, number % 3, &format!("BLPOP nothing{{{key}}} {key} 0")));
-            wait_blocked(&cluster, number as i64 + 1);
+            wait_blocked(&cluster, number as u64 + 1);
         }
         let mut producer = cluster.client(round % 3);
         assert_eq!(producer.call(&format!("RPUSH {key} a b c")).expect("RPUSH"), Reply::Integer(3));

@@ -25,16 +25,6 @@ fn connect(cluster: &Cluster, index: usize) -> blocking::Client {
         .expect("it answers")
 }
 
-/// Commands that nodes sent on to others.
-fn forwarded(cluster: &Cluster) -> u64 {
-    let of = |index| {
-        let info = cluster.client(index).call("INFO korum").expect("INFO").text();
-        let line = info.lines().find_map(|line| line.strip_prefix("commands_forwarded:")).expect("the field");
-        line.parse::<u64>().expect("a number")
-    };
-    cluster.running().into_iter().map(of).sum()
-}
-
 /// Mixed requests of many tasks until `stop`; how many there were.
 async fn use_it(client: &Client, stop: &Arc<AtomicBool>, most: u64) -> u64 {
     let tasks: Vec<_> = (0..TASKS)
@@ -70,7 +60,11 @@ fn every_request_is_right_first_time_and_a_join_costs_few_redirects() {
     let client = connect(&cluster, 0);
     let requests = size(100_000, 1_000_000);
     // To ask is to have partitions asked, too, always as many.
-    let (first, before, never) = (forwarded(&cluster), forwarded(&cluster), Arc::new(AtomicBool::new(false)));
+    let (first, before, never) = (
+        cluster.figure("commands_forwarded"),
+        cluster.figure("commands_forwarded"),
+        Arc::new(AtomicBool::new(false)),
+    );
     assert_eq!(client.run(use_it(&client, &never, requests)), requests / TASKS * TASKS);
     let statistics = client.statistics();
     assert_eq!(
@@ -78,7 +72,7 @@ fn every_request_is_right_first_time_and_a_join_costs_few_redirects() {
         (0, 0, 0),
         "{statistics:?}"
     );
-    assert_eq!(forwarded(&cluster) - before, before - first, "none was forwarded");
+    assert_eq!(cluster.figure("commands_forwarded") - before, before - first, "none was forwarded");
 
     let (epoch, stop) = (client.epoch(), Arc::new(AtomicBool::new(false)));
     let user = std::thread::scope(|scope| {

@@ -79,6 +79,5 @@ fn when_clients_hold_too_much_those_that_have_stopped_sending_are_closed_and_no_
         let _ = client.send(&request[60_000..request.len() - 10]);
         write();
     }
-    let stats = writer.call("INFO stats").expect("INFO").text();
-    assert!(stats.contains("evicted_clients:") && !stats.contains("evicted_clients:0\r"), "{stats}");
+    assert!(writer.figure("evicted_clients") > 0);
 }

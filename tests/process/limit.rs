@@ -1,4 +1,6 @@
 //! The memory limit: what goes and what stays, what is refused, and that memory keeps to it.
+//!
+//! Next: `copies`, where several nodes have a say.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -7,6 +9,8 @@ use std::time::{Duration, Instant};
 use korum_tests::harness::cluster::{Cluster, resident_bytes};
 use korum_tests::harness::resp::{Connection, Reply};
 use korum_tests::harness::{alone, wait};
+
+mod copies;
 
 const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 /// Room for data that a node has under its limit, bytes.
@@ -30,18 +34,12 @@ fn limited(cluster: &Cluster, policy: &str, nodes: usize) -> Vec<Connection> {
 
 /// The limit that leaves an empty node so much for data. Of any it has 8 MiB, and a quarter of the rest.
 fn limit_for(client: &mut Connection, room: u64) -> u64 {
-    (figure(client, "used_memory") + room).min(4 * room - 3 * (8 << 20))
-}
-
-fn figure(client: &mut Connection, name: &str) -> u64 {
-    let text = client.call("INFO").expect("INFO").text();
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    line.and_then(|number| number.trim().parse().ok()).expect("a figure of INFO")
+    (client.figure("used_memory") + room).min(4 * room - 3 * (8 << 20))
 }
 
 /// Whether a node uses less memory than so many bytes, for [`wait::until`].
 fn uses_less(client: &mut Connection, bytes: u64) -> Result<(), String> {
-    let used = figure(client, "used_memory");
+    let used = client.figure("used_memory");
     if used < bytes { Ok(()) } else { Err(format!("{used} bytes are used")) }
 }
 
@@ -86,7 +84,7 @@ fn without_eviction_writes_are_refused_and_everything_stays() {
         client.call(&format!("DEL k:{number}")).expect("DEL");
     }
     assert!(client.call("SET k:0 x").expect("SET").is_ok());
-    assert_eq!(figure(client, "evicted_keys"), 0);
+    assert_eq!(client.figure("evicted_keys"), 0);
 }
 
 #[test]
@@ -94,8 +92,8 @@ fn what_is_used_stays_and_memory_keeps_to_the_limit() {
     let _alone = alone();
     let cluster = Cluster::start(1);
     let client = &mut limited(&cluster, "allkeys-lru", 1)[0];
-    let limit = figure(client, "maxmemory");
-    let base = resident_bytes(cluster.pid(0)).saturating_sub(figure(client, "used_memory"));
+    let limit = client.figure("maxmemory");
+    let base = resident_bytes(cluster.pid(0)).saturating_sub(client.figure("used_memory"));
     assert_eq!(fill(client, "hot", 1_000, &[]), []);
     for round in 0..8 {
         for number in 0..1_000 {
@@ -109,8 +107,8 @@ fn what_is_used_stays_and_memory_keeps_to_the_limit() {
         .filter(|number| client.call(&format!("EXISTS hot:{number}")).expect("EXISTS").integer() == Some(1));
     let kept = kept.count();
     assert!(kept > 950, "{kept} of 1000 hot keys are left");
-    assert!(figure(client, "evicted_keys") > 20_000);
-    let used = figure(client, "used_memory");
+    assert!(client.figure("evicted_keys") > 20_000);
+    let used = client.figure("used_memory");
     assert!(used * 100 < limit * 105, "{used} bytes used with a limit of {limit}");
 }
 
@@ -176,40 +174,6 @@ fn only_keys_with_a_deadline_go_if_told_so_and_events_tell_it() {
 }
 
 #[test]
-fn copies_follow_what_is_evicted() {
-    let mut cluster = Cluster::start(3);
-    let mut clients = limited(&cluster, "allkeys-lru", 3);
-    assert_eq!(fill(&mut clients[0], "k", 45_000, &[]), []);
-    assert!(clients.iter_mut().map(|client| figure(client, "evicted_keys")).sum::<u64>() > 8_000);
-    for client in &mut clients {
-        let (used, limit) = (figure(client, "used_memory"), figure(client, "maxmemory"));
-        assert!(used * 100 < limit * 106, "{used} bytes used with a limit of {limit}");
-    }
-    // A key is either everywhere or gone: what a node serves after another died is what there was.
-    let before: Vec<bool> = (0..45_000).step_by(97).map(|number| is_there(&mut clients[0], number)).collect();
-    cluster.kill(2);
-    let began = Instant::now();
-    wait::until("the others serve", Duration::from_secs(10), || {
-        let is_served = (0..300)
-            .all(|number| clients[0].call(&format!("EXISTS k:{number}")).expect("EXISTS").error().is_none());
-        if is_served { Ok(()) } else { Err(format!("not after {:?}", began.elapsed())) }
-    });
-    let after: Vec<bool> = (0..45_000).step_by(97).map(|number| is_there(&mut clients[0], number)).collect();
-    let lost = before.iter().zip(&after).filter(|(before, after)| **before && !**after).count();
-    // A survivor has more to hold now, and may evict some more.
-    let evicted_since = before.iter().filter(|it| **it).count() / 3;
-    assert!(lost <= evicted_since, "{lost} of {} are gone", before.len());
-    assert!(
-        before.iter().zip(&after).all(|(before, after)| *before || !*after),
-        "what was evicted has come back"
-    );
-}
-
-fn is_there(client: &mut Connection, number: usize) -> bool {
-    client.call(&format!("EXISTS k:{number}")).expect("EXISTS").integer() == Some(1)
-}
-
-#[test]
 fn a_small_limit_is_all_for_data_and_keys_that_are_read_stay_and_tell_it() {
     let cluster = Cluster::start(1);
     let client = &mut cluster.client(0);
@@ -244,7 +208,7 @@ fn a_limit_that_is_lowered_far_refuses_nothing_and_leaves_the_keys_that_are_read
         write_short(client, first);
         assert_eq!(client.call(&touch).expect("TOUCH").integer(), Some(100), "after {first}");
     }
-    assert!(figure(client, "evicted_keys") > 300_000);
+    assert!(client.figure("evicted_keys") > 300_000);
 
     assert!(client.call("CONFIG SET maxmemory 2mb").expect("CONFIG").is_ok());
     wait::until("room is made", Duration::from_secs(10), || {
@@ -268,8 +232,8 @@ fn clients_that_read_nothing_are_closed_and_no_key_goes_for_them() {
     let item = vec![b'i'; VALUE_BYTES];
     let push: Vec<&[u8]> = [&b"RPUSH"[..], b"list"].into_iter().chain((0..2000).map(|_| &item[..])).collect();
     assert_eq!(client.call_bytes(&push).expect("RPUSH").integer(), Some(2000));
-    while figure(client, "used_memory") < limit / 16 * 15 {
-        let mark = figure(client, "used_memory");
+    while client.figure("used_memory") < limit / 16 * 15 {
+        let mark = client.figure("used_memory");
         assert!(fill(client, &format!("k{mark}"), 500, &[]).is_empty());
     }
     let keys = client.call("DBSIZE").expect("DBSIZE");
@@ -280,129 +244,23 @@ fn clients_that_read_nothing_are_closed_and_no_key_goes_for_them() {
         connection.send(&b"LRANGE list 0 -1\r\n".repeat(20)).expect("sent");
     }
     wait::until("they hold more than there is room for", Duration::from_secs(20), || {
-        let held = figure(client, "mem_clients_normal");
+        let held = client.figure("mem_clients_normal");
         if held > 30 << 20 { Ok(()) } else { Err(format!("{held} bytes")) }
     });
     // Longer than it takes to learn that memory is lost.
     let begin = Instant::now();
     while begin.elapsed() < Duration::from_secs(4) {
-        assert_eq!(figure(client, "evicted_keys"), 0);
+        assert_eq!(client.figure("evicted_keys"), 0);
         std::thread::sleep(Duration::from_millis(100));
     }
     assert!(client.call("CONFIG SET maxmemory-clients 10mb").expect("CONFIG").is_ok());
     wait::until("those that hold most are closed", Duration::from_secs(20), || {
-        let held = figure(client, "mem_clients_normal");
+        let held = client.figure("mem_clients_normal");
         // What they take is told by resident memory, a little less exactly than they count.
         if held <= 14 << 20 { Ok(()) } else { Err(format!("{held} bytes")) }
     });
-    assert!(figure(client, "evicted_clients") > 0);
-    assert_eq!((figure(client, "evicted_keys"), client.call("DBSIZE").expect("DBSIZE")), (0, keys));
-}
-
-/// The answer where another node has no room for its copy.
-const NO_ROOM_THERE: &str =
-    "OOM command not allowed when used memory > 'maxmemory' on another node that has a copy.";
-
-#[test]
-fn primaries_make_room_for_a_node_that_only_has_copies() {
-    let cluster = Cluster::start_with(3, &["--replication", "3"]);
-    let mut clients: Vec<Connection> = (0..3).map(|node| cluster.client(node)).collect();
-    for client in &mut clients {
-        assert!(client.call("CONFIG SET maxmemory-policy allkeys-lru").expect("CONFIG").is_ok());
-    }
-    let limit = (figure(&mut clients[2], "used_memory") + ROOM).min(2 * ROOM);
-    assert!(clients[2].call(&format!("CONFIG SET maxmemory {limit}")).expect("CONFIG").is_ok());
-    let tags = (0..).map(|tag| format!("{{{tag}}}")).filter(|tag| cluster.primary_of(tag) != 2);
-    let tags: Vec<String> = tags.take(8).collect();
-    for tag in &tags {
-        assert_eq!(fill(&mut clients[0], tag, 5_000, &[]).first(), None);
-        let used = figure(&mut clients[2], "used_memory");
-        assert!(used * 100 < limit * 105, "{used} bytes used with a limit of {limit}");
-    }
-    let evicted: Vec<u64> = clients.iter_mut().map(|client| figure(client, "evicted_keys")).collect();
-    assert!(evicted[0] + evicted[1] > 20_000 && evicted[2] == 0, "{evicted:?}");
-    // No more goes than must.
-    let used = figure(&mut clients[2], "used_memory");
-    assert!(used * 100 > limit * 90, "{used} bytes used with a limit of {limit}");
-
-    for client in &mut clients {
-        assert!(client.call("CONFIG SET maxmemory-policy noeviction").expect("CONFIG").is_ok());
-    }
-    let refused = fill(&mut clients[0], &tags[0], 10_000, &[]);
-    assert!(refused.len() > 2_000, "{} were refused", refused.len());
-    assert!(refused.iter().all(|reply| reply.error() == Some(NO_ROOM_THERE)), "{:?}", refused[0]);
-    // Whoever deletes may write again, soon also where another node is the primary.
-    for tag in &tags {
-        let keys = (0..5_000).map(|number| vec![b"DEL".to_vec(), format!("{tag}:{number}").into_bytes()]);
-        clients[0].pipeline(&keys.collect::<Vec<_>>()).expect("DEL");
-    }
-    wait::until("there is room again", Duration::from_secs(1), || {
-        let refused = fill(&mut clients[0], &tags[0], 100, &[]).len();
-        if refused == 0 { Ok(()) } else { Err(format!("{refused} of 100 are refused")) }
-    });
-}
-
-#[test]
-fn many_writers_of_long_values_do_not_outrun_what_a_replica_asks_for() {
-    outrun_a_replica(100_000, "strong");
-}
-
-#[test]
-fn writers_of_large_values_that_wait_for_no_replica_keep_to_its_credit() {
-    outrun_a_replica(500_000, "async");
-}
-
-fn outrun_a_replica(value_bytes: usize, consistency: &str) {
-    const LIMIT: u64 = 64 << 20;
-    let flags = ["--maxmemory-policy", "allkeys-lru", "--replication", "2", "--consistency", consistency];
-    let cluster = Cluster::start_with(2, &flags);
-    assert!(cluster.client(1).call(&format!("CONFIG SET maxmemory {LIMIT}")).expect("CONFIG").is_ok());
-    let tags = (0..).map(|tag| format!("{{{tag}}}")).filter(|tag| cluster.primary_of(tag) == 0);
-    let writers: Vec<_> = tags.take(8).map(|tag| (tag, cluster.client(0))).collect();
-    thread::scope(|scope| {
-        for (tag, mut client) in writers {
-            scope.spawn(move || {
-                for round in 0..10_000_000 / value_bytes {
-                    let set = |at| {
-                        vec![b"SET".to_vec(), format!("{tag}:{round}:{at}").into(), vec![b'v'; value_bytes]]
-                    };
-                    let replies = client.pipeline(&[0, 1, 2, 3].map(set)).expect("writes");
-                    assert!(replies.iter().all(Reply::is_ok), "{replies:?}");
-                }
-            });
-        }
-    });
-    let peak = figure(&mut cluster.client(1), "used_memory_peak");
-    assert!(peak < LIMIT / 100 * 115, "{peak} bytes were used with a limit of {LIMIT}");
-}
-
-#[test]
-fn copies_wait_for_a_node_that_has_no_room_and_go_on_when_it_has() {
-    let mut cluster = Cluster::start(3);
-    let mut clients = [0, 1].map(|node| cluster.client(node));
-    assert_eq!(fill(&mut clients[0], "k", 90_000, &[]), []);
-    // Each of the two that stay is to get 30 MB more.
-    let limit = figure(&mut clients[0], "used_memory") + (4 << 20);
-    let settings = format!("CONFIG SET maxmemory {limit} maxmemory-policy noeviction");
-    for node in 0..3 {
-        assert!(cluster.client(node).call(&settings).expect("CONFIG").is_ok());
-    }
-    assert_eq!(clients[0].call(&format!("KORUM DRAIN {}", cluster.id(2))).expect("DRAIN").error(), None);
-    wait::until("operators are told", Duration::from_secs(30), || {
-        let is_told = (0..3).any(|node| cluster.log(node).contains("has no room for them"));
-        if is_told { Ok(()) } else { Err("no log says so".to_owned()) }
-    });
-    for client in &mut clients {
-        let used = figure(client, "used_memory");
-        assert!(used < limit / 100 * 110, "{used} bytes used with a limit of {limit}");
-        assert_eq!(client.call("DBSIZE").expect("DBSIZE").integer(), Some(90_000));
-    }
-
-    for client in &mut clients {
-        assert!(client.call("CONFIG SET maxmemory 0").expect("CONFIG").is_ok());
-    }
-    assert!(cluster.wait_ended(2, Duration::from_secs(60)), "the node has not left");
-    assert_eq!(clients[1].call("DBSIZE").expect("DBSIZE").integer(), Some(90_000));
+    assert!(client.figure("evicted_clients") > 0);
+    assert_eq!((client.figure("evicted_keys"), client.call("DBSIZE").expect("DBSIZE")), (0, keys));
 }
 
 #[test]
@@ -471,7 +329,7 @@ fn full(policy: &str, more: &[&str]) -> (Cluster, Connection) {
     let cluster = Cluster::start_with(1, &["--maxmemory", "40mb", "--maxmemory-policy", policy]);
     let mut client = cluster.client(0);
     for round in 0.. {
-        if figure(&mut client, "evicted_keys") > 0 {
+        if client.figure("evicted_keys") > 0 {
             break;
         }
         assert_eq!(fill(&mut client, &format!("small:{round}"), 5_000, more), []);
@@ -529,22 +387,6 @@ fn what_cannot_find_room_is_refused_soon_though_others_do() {
             assert!(took < Duration::from_secs(1), "{took:?}");
         }
     });
-}
-
-#[test]
-fn nodes_with_the_same_limit_lose_about_the_same() {
-    let flags = ["--maxmemory", "50mb", "--maxmemory-policy", "volatile-lru", "--replication", "2"];
-    let cluster = Cluster::start_with(2, &flags);
-    let mut client = cluster.client(0);
-    let value = vec![b'v'; 20_000];
-    for number in 0..10_000 {
-        let name = format!("k:{number}").into_bytes();
-        let reply = client.call_bytes(&[b"SET", &name, &value, b"EX", b"10000"]).expect("SET");
-        assert!(reply.is_ok(), "{number}: {reply:?}");
-    }
-    let own = |node| cluster.cluster_port(node).call("DBSIZE").expect("DBSIZE").integer().unwrap_or(0);
-    let (first, second) = (own(0), own(1));
-    assert!(first < 3 * second && second < 3 * first, "{first} and {second} keys are left");
 }
 
 /// Small writes of another client while something is done; the longest of them.

@@ -135,15 +135,7 @@ fn writes_wait_while_the_quorum_is_away_and_are_answered_when_it_returns() {
 
 /// How many copies the nodes have brought up to date from their backlogs, and how many they have streamed.
 fn synced(cluster: &Cluster) -> [u64; 2] {
-    let info = |index| cluster.client(index).call("INFO stats").expect("INFO").text();
-    let infos: Vec<String> = (0..cluster.nodes.len()).map(info).collect();
-    ["sync_partial_ok:", "sync_full:"].map(|field| {
-        let of_node = |info: &String| -> u64 {
-            let line = info.lines().find_map(|line| line.strip_prefix(field)).expect("the field");
-            line.trim().parse().expect("a number")
-        };
-        infos.iter().map(of_node).sum()
-    })
+    ["sync_partial_ok", "sync_full"].map(|name| cluster.figure(name))
 }
 
 /// The newest value, or an answer that is no value.

@@ -77,9 +77,8 @@ fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
         let replies = client.pipeline(&of_all(&|at| forms[(at + round) % 4].0)).expect("replies");
         assert!(replies.iter().all(Reply::is_ok));
     }
-    let info = client.call("INFO korum").expect("INFO").text();
-    let in_rows = info.lines().find_map(|line| line.strip_prefix("commands_in_rows:")?.parse::<u32>().ok());
-    assert!(in_rows > Some(200), "a third of them is for this node: {in_rows:?}");
+    let in_rows = client.figure("commands_in_rows");
+    assert!(in_rows > 200, "a third of them is for this node: {in_rows}");
 
     cluster.kill(0);
     let mut client = cluster.client(1);

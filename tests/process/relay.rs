@@ -14,12 +14,7 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 /// A number of `INFO`, summed over these nodes.
 fn figure(cluster: &Cluster, nodes: &[usize], name: &str) -> usize {
-    let of = |&node: &usize| {
-        let info = cluster.client(node).call("INFO korum stats").expect("INFO").text();
-        let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        line.expect(name).parse::<usize>().expect("a number")
-    };
-    nodes.iter().map(of).sum()
+    nodes.iter().map(|&node| cluster.client(node).figure(name) as usize).sum()
 }
 
 fn read_all(client: &mut Connection, keys: &[String]) -> Vec<Reply> {

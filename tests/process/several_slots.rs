@@ -24,26 +24,21 @@ fn waiter(cluster: &Cluster, index: usize, line: &str) -> JoinHandle<Reply> {
 }
 
 /// Waits until a figure of all nodes together is this.
-fn wait_figure(cluster: &Cluster, name: &str, count: i64) {
-    let of = |index: usize| {
-        let info = cluster.client(index).call("INFO all").expect("INFO").text();
-        let line = info.lines().find_map(|line| line.strip_prefix(name)).expect("the line");
-        line.trim().parse::<i64>().expect("a number")
-    };
-    wait::until("all of them wait", PATIENCE, || match cluster.running().into_iter().map(of).sum::<i64>() {
+fn wait_figure(cluster: &Cluster, name: &str, count: u64) {
+    wait::until("all of them wait", PATIENCE, || match cluster.figure(name) {
         found if found == count => Ok(()),
         found => Err(format!("{found} wait, not {count}")),
     });
 }
 
 /// So many clients wait.
-fn wait_blocked(cluster: &Cluster, count: i64) {
-    wait_figure(cluster, "blocked_clients:", count);
+fn wait_blocked(cluster: &Cluster, count: u64) {
+    wait_figure(cluster, "blocked_clients", count);
 }
 
 /// So many commands stand in queues: one for each slot of a command.
-fn wait_parked(cluster: &Cluster, count: i64) {
-    wait_figure(cluster, "commands_waiting:", count);
+fn wait_parked(cluster: &Cluster, count: u64) {
+    wait_figure(cluster, "commands_waiting", count);
 }
 
 /// A key of each node, in their order.

@@ -133,7 +133,7 @@ pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>) -> InfoSnaps
         maxmemory: node.live.maxmemory(),
         maxmemory_policy: POLICIES[node.live.policy()],
         backlog_bytes,
-        backlog_max: node.config().limits.backlog,
+        backlog_max: node.config().limits.backlog_bytes() as u64,
         databases,
         counts: status::count(&view, node.id()),
         partitions: map.partitions,

@@ -37,6 +37,8 @@ pub use value::{AuthClients, CertificateUser, Consistency, HostPort, LogFormat, 
 pub const CLUSTER_PORT_OFFSET: u16 = 10_000;
 /// Distance from the client port to the peer port, unless one is given.
 pub const PEER_PORT_OFFSET: u16 = 20_000;
+/// The part of the memory limit that backlogs take at most: they count against it, and no eviction makes them shorter.
+const BACKLOG_PART: u64 = 16;
 
 /// Everything that can be set. Complete and checked when it comes from [`Config::load`].
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -286,7 +288,7 @@ pub struct Limits {
     pub tracking_table_max_keys: u64,
     /// A script that runs for longer is ended.
     pub lua_time_limit: Duration,
-    /// Memory for the backlogs of all partitions, bytes; 0 keeps none.
+    /// Memory for the backlogs of all partitions, bytes; 0 keeps none. See [`Self::backlog_bytes`].
     pub backlog: u64,
     /// Databases that clients choose from with `SELECT`.
     pub databases: u16,
@@ -318,6 +320,13 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// What the backlogs of all partitions may take together, bytes.
+    #[must_use]
+    pub fn backlog_bytes(&self) -> usize {
+        let most = if self.maxmemory == 0 { u64::MAX } else { self.maxmemory / BACKLOG_PART };
+        self.backlog.min(most) as usize
+    }
+
     /// Longest wait for other nodes of a request that carries so many bytes.
     #[must_use]
     pub fn patience(&self, bytes: usize) -> Duration {

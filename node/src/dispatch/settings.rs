@@ -54,7 +54,7 @@ fn take_over(node: &Arc<Node>, names: &[&'static str]) {
             "timeout" => node.clients.wake_all(),
             "lua-time-limit" => node.scripts.set_time_limit(config.limits.lua_time_limit),
             "log-level" => log::set_level(&config.log.level),
-            "repl-backlog-size" => resize_backlogs(node),
+            "repl-backlog-size" | "maxmemory" => resize_backlogs(node),
             "rereplicate-after" => node.cluster().set_rereplicate_after(config.cluster.rereplicate_after),
             "connect-timeout" => node.cluster().rpc().set_connect_timeout(config.network.connect_timeout),
             _ => {}
@@ -67,7 +67,7 @@ fn take_over(node: &Arc<Node>, names: &[&'static str]) {
 fn resize_backlogs(node: &Arc<Node>) {
     let moved = Arc::clone(node);
     node.executor().spawn(async move {
-        let resize = move || moved.store().set_backlog(|| moved.config().limits.backlog as usize);
+        let resize = move || moved.store().set_backlog(|| moved.config().limits.backlog_bytes());
         // A node that ends needs none.
         let _ = blocking(resize).await;
     });

@@ -336,6 +336,12 @@ impl Cluster {
         Connection::to(self.nodes[index].client).expect("the client port answers")
     }
 
+    /// A [figure](Connection::figure) of all running nodes together.
+    #[must_use]
+    pub fn figure(&self, name: &str) -> u64 {
+        self.running().into_iter().map(|index| self.client(index).figure(name)).sum()
+    }
+
     /// A connection to a node's cluster port.
     #[must_use]
     pub fn cluster_port(&self, index: usize) -> Connection {

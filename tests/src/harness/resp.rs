@@ -134,6 +134,16 @@ impl Connection {
         self.call_bytes(&arguments)
     }
 
+    /// A number that `INFO` tells of this node alone.
+    ///
+    /// # Panics
+    /// When there is no answer, or no such number.
+    pub fn figure(&mut self, name: &str) -> u64 {
+        let told = self.call("INFO clients memory stats korum").expect("INFO").text();
+        let number = told.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok());
+        number.unwrap_or_else(|| panic!("no {name} in {told}"))
+    }
+
     /// One command given as byte strings.
     ///
     /// # Errors
