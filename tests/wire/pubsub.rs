@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use korum_tests::harness::resp::{Connection, Reply};
 use korum_tests::harness::server::Server;
+use korum_tests::harness::wait;
 
 use crate::talk::{lines, talk};
 
@@ -164,12 +165,10 @@ fn who_listens_is_shown_and_forgotten_when_it_goes() {
     let info = ask(&mut boss, "INFO stats").text();
     assert!(info.contains("pubsub_channels:1\r\n") && info.contains("pubsub_patterns:1\r\n"), "{info}");
     drop(client);
-    let is_forgotten = (0..200).any(|_| {
-        std::thread::sleep(Duration::from_millis(10));
+    wait::so("it is forgotten", || {
         ask(&mut boss, "PUBSUB NUMPAT") == Reply::Integer(0)
             && ask(&mut boss, "PUBLISH a x") == Reply::Integer(0)
     });
-    assert!(is_forgotten);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use korum_tests::harness::resp::{Connection, Reply};
 use korum_tests::harness::server::Server;
+use korum_tests::harness::wait;
 
 fn eval(connection: &mut Connection, source: &str, keys: &[&str], arguments: &[&str]) -> Reply {
     let count = keys.len().to_string();
@@ -130,13 +131,11 @@ fn a_script_that_runs_too_long_is_ended() {
         });
         // Meanwhile all that runs in the background comes by, and waits for no partition.
         std::thread::sleep(Duration::from_secs(1));
-        let killed = (0..200).any(|_| {
-            std::thread::sleep(Duration::from_millis(20));
+        wait::so("it is killed", || {
             let mut other = server.connect();
             let _ = other.patience(Duration::from_millis(300));
             other.call("SCRIPT KILL").is_ok_and(|reply| reply.is_ok())
         });
-        assert!(killed);
         let reply = endless.join().expect("the script ends");
         assert!(error(&reply).starts_with("ERR Script killed by user with SCRIPT KILL."), "{reply:?}");
     }

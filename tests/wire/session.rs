@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use korum_tests::harness::resp::{Connection, Reply, encode};
 use korum_tests::harness::server::Server;
+use korum_tests::harness::wait;
 
 fn lines(text: &str) -> Vec<u8> {
     text.lines().flat_map(|line| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())).collect()
@@ -58,11 +59,7 @@ fn wait_takes_its_time_when_there_are_too_few_replicas() {
     let id = ask(&mut client, "CLIENT ID").integer().expect("an id");
     client.send(&lines("WAIT 1 0")).expect("sent");
     let mut other = server.connect();
-    let unblocked = (0..100).any(|_| {
-        thread::sleep(Duration::from_millis(20));
-        ask(&mut other, &format!("CLIENT UNBLOCK {id}")) == Reply::Integer(1)
-    });
-    assert!(unblocked);
+    wait::so("it is unblocked", || ask(&mut other, &format!("CLIENT UNBLOCK {id}")) == Reply::Integer(1));
     assert_eq!(client.reply().expect("as if its time had run out"), Reply::Integer(0));
 }
 
@@ -122,11 +119,7 @@ fn clients_are_listed_and_killed() {
     greedy.send(&lines(&"GET big\n".repeat(64))).expect("sent");
     thread::sleep(Duration::from_millis(100));
     assert!(ask(&mut boss, "CLIENT KILL TYPE normal").integer() >= Some(1));
-    let gone = (0..100).any(|_| {
-        thread::sleep(Duration::from_millis(20));
-        field(&mut boss, "connected_clients") == 1
-    });
-    assert!(gone);
+    wait::so("it is gone", || boss.figure("connected_clients") == 1);
 }
 
 #[test]

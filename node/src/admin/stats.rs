@@ -101,6 +101,13 @@ impl ThreadStats {
         counter.store(counter.load(Relaxed).wrapping_add(number), Relaxed);
     }
 
+    /// Counts keys that were looked up, as [`Self::add_own`] does.
+    #[inline]
+    pub fn add_looks(&self, hits: u64, misses: u64) {
+        self.add_own(Counter::Hits, hits);
+        self.add_own(Counter::Misses, misses);
+    }
+
     /// Counts a key of a command in the sample.
     pub fn note_key(&self, key: &[u8], database: u8, now: Tick) {
         self.hot().note(key, database, now);

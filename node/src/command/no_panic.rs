@@ -94,7 +94,7 @@ proptest! {
             4 | 5 => {
                 let _ = server::config(args, &Live::new(&Config::default()), PortKind::Client, reply);
             }
-            6 => server::info(args, &info::example(PortKind::Client), reply),
+            6 => server::info(args, &info::tests::example(PortKind::Client), reply),
             7 => drop(connection::hello(args, &mut session, me, gate, reply)),
             8 => drop(connection::auth(args, &mut session, me, gate, reply)),
             9 => connection::ping(args, reply),

@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn info_is_verbatim_text_in_resp3() {
-        let snapshot = info::example(PortKind::Client);
+        let snapshot = info::tests::example(PortKind::Client);
         let ask = |version| answer("info cluster", version, |args, reply| info(args, &snapshot, reply));
         assert_eq!(ask(Resp2), "$30\r\n# Cluster\r\ncluster_enabled:0\r\n\r\n");
         assert_eq!(ask(Resp3), "=34\r\ntxt:# Cluster\r\ncluster_enabled:0\r\n\r\n");

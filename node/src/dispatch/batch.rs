@@ -25,7 +25,6 @@ use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::turn::{Patron, Wanted};
-use crate::admin::stats::Counter;
 use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
@@ -260,9 +259,7 @@ impl Batch {
     pub fn count_looks(&mut self, node: &Node) {
         let (hits, misses) = self.means.looks.take();
         if hits | misses > 0 {
-            let stats = node.stats.of(worker_number());
-            stats.add_own(Counter::Hits, hits);
-            stats.add_own(Counter::Misses, misses);
+            node.stats.of(worker_number()).add_looks(hits, misses);
         }
         self.means.looks.count_parts(&node.stats.of(worker_number()).commands);
     }

@@ -22,7 +22,6 @@ use smallvec::SmallVec;
 
 use super::notable::Sampler;
 use super::short::admitting_reads;
-use crate::admin::stats::Counter;
 use crate::env::Tick;
 use crate::env::random::{Random, random};
 use crate::env::witness::{self, Answered};
@@ -120,9 +119,7 @@ pub fn count(node: &Node, mut sights: &[u8]) {
         hits += u64::from(matches!(sight, Sight::Value(_)));
         misses += u64::from(sight == Sight::Nothing);
     }
-    let stats = node.stats.of(worker_number());
-    stats.add_own(Counter::Hits, hits);
-    stats.add_own(Counter::Misses, misses);
+    node.stats.of(worker_number()).add_looks(hits, misses);
 }
 
 /// Answers glances.

@@ -167,6 +167,12 @@ struct Unsent {
 type Head = SmallVec<[u8; REQUEST_HEADER_BYTES + 17]>;
 
 impl Unsent {
+    fn new(id: u64, kind: u8, behind_id: &[&[u8]], requests: Rope) -> Self {
+        let mut head = Head::from_slice(&id.to_be_bytes());
+        behind_id.iter().for_each(|part| head.extend_from_slice(part));
+        Self { id, kind, head, requests }
+    }
+
     fn len(&self) -> usize {
         self.head.len() + self.requests.len()
     }
@@ -236,26 +242,33 @@ impl Channel {
         Some(frame)
     }
 
-    /// Appends a frame whose `count` answers are waited for; `None` if the connection takes no more.
-    fn append(&self, frame: Unsent, count: usize) -> Option<oneshot::Receiver<Outcome>> {
-        let (sender, receiver) = oneshot::channel();
+    /// Appends a frame whose `count` answers are waited for: its number, the parts of `head`, and `requests`. Gives that
+    /// number, and where the answers come; `None` if the connection takes no more.
+    fn ask(
+        &self,
+        kind: u8,
+        head: &[&[u8]],
+        requests: Rope,
+        count: usize,
+    ) -> Option<(u64, oneshot::Receiver<Outcome>)> {
+        let frame = Unsent::new(self.ids.fetch_add(1, Ordering::Relaxed), kind, head, requests);
+        let (id, (sender, receiver)) = (frame.id, oneshot::channel());
         {
             let mut state = self.state();
             if state.is_closed || state.unsent_bytes + state.large_bytes > OUTBOX_BYTES_MAX {
                 return None;
             }
             state.unsent_bytes += frame.len();
-            state.waiting.insert(frame.id, Waiting { count, answers: Vec::new(), sender });
+            state.waiting.insert(id, Waiting { count, answers: Vec::new(), sender });
             state.unsent.push_back(frame);
         }
         self.appended.notify_one();
-        Some(receiver)
+        Some((id, receiver))
     }
 
     /// Tells the peer that nobody waits for a batch or a command any more.
     fn cancel(&self, id: u64) {
-        let head = Head::from_slice(&id.to_be_bytes());
-        let frame = Unsent { id, kind: CANCEL, head, requests: Rope::new() };
+        let frame = Unsent::new(id, CANCEL, &[], Rope::new());
         let mut state = self.state();
         if !state.is_closed {
             state.unsent_bytes += frame.len();
@@ -327,14 +340,11 @@ impl Forwards {
     /// Sends a batch of `count` requests of one kind of caller (`Caller::to_bytes`); never waits.
     #[must_use]
     pub fn send(&self, target: NodeId, caller: [u8; CALLER_BYTES], requests: Rope, count: usize) -> Pending {
-        let Some(channel) = self.channel(target) else {
-            return Pending { sent: None };
-        };
-        let id = channel.ids.fetch_add(1, Ordering::Relaxed);
-        let mut head = Head::from_slice(&id.to_be_bytes());
-        head.extend_from_slice(&caller);
-        let receiver = channel.append(Unsent { id, kind: REQUESTS, head, requests }, count);
-        Pending { sent: receiver.map(|receiver| (channel, id, receiver)) }
+        let sent = self.channel(target).and_then(|channel| {
+            let (id, receiver) = channel.ask(REQUESTS, &[&caller], requests, count)?;
+            Some((channel, id, receiver))
+        });
+        Pending { sent }
     }
 
     fn channel(&self, target: NodeId) -> Option<Arc<Channel>> {

@@ -1,14 +1,15 @@
 //! Real `korum-node` processes on loopback, and the faults that happen to real processes.
 //!
-//! For: starting, killing, pausing, restarting nodes; waiting until they say that they are ready.
+//! For: starting, killing, pausing, restarting nodes.
 //! Not here: what a test writes and reads (`resp`, `writers`).
+//! Next: `ask` has what they say of themselves.
 //!
 //! Every process is ended when the `Cluster` goes; where `setpriv` is there (Debian has it) also when the test process
 //! itself is killed. Logs and data are kept when the test fails, and the end of each log is printed.
 
-use std::collections::BTreeSet;
+mod ask;
+
 use std::fs::{self, File, OpenOptions};
-use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::network::Network;
-use super::resp::{Connection, Reply};
+use super::resp::Connection;
 use super::{binary, ports, wait};
 
 /// How long a start, a join or a catch-up may take in a test.
@@ -336,121 +337,16 @@ impl Cluster {
         Connection::to(self.nodes[index].client).expect("the client port answers")
     }
 
-    /// A [figure](Connection::figure) of all running nodes together.
-    #[must_use]
-    pub fn figure(&self, name: &str) -> u64 {
-        self.running().into_iter().map(|index| self.client(index).figure(name)).sum()
-    }
-
     /// A connection to a node's cluster port.
     #[must_use]
     pub fn cluster_port(&self, index: usize) -> Connection {
         Connection::to(self.nodes[index].cluster).expect("the cluster port answers")
     }
 
-    /// The place of the node that serves a key, as `CLUSTER SLOTS` says.
-    #[must_use]
-    pub fn primary_of(&self, key: &str) -> usize {
-        let mut connection = self.client(self.running()[0]);
-        let slot =
-            connection.call(&format!("CLUSTER KEYSLOT {key}")).expect("a slot").integer().expect("a number");
-        let slots = connection.call("CLUSTER SLOTS").expect("the slots");
-        let port = slots.items().iter().find_map(|range| match range.items() {
-            [Reply::Integer(first), Reply::Integer(last), primary, ..]
-                if (*first..=*last).contains(&slot) =>
-            {
-                primary.items()[1].integer()
-            }
-            _ => None,
-        });
-        self.nodes
-            .iter()
-            .position(|node| Some(i64::from(node.cluster)) == port)
-            .expect("a primary of the slot")
-    }
-
-    /// The first key of `prefix` and a number that this node serves.
-    #[must_use]
-    pub fn key_of(&self, prefix: &str, primary: usize) -> String {
-        let mut keys = (0..).map(|number| format!("{prefix}{number}"));
-        keys.find(|key| self.primary_of(key) == primary).expect("numbers do not end")
-    }
-
-    /// The node's id, 40 hex digits.
-    #[must_use]
-    pub fn id(&self, index: usize) -> String {
-        self.client(index).call("CLUSTER MYID").expect("an id").text()
-    }
-
     /// The node's process id.
     #[must_use]
     pub fn pid(&self, index: usize) -> u32 {
         self.nodes[index].child.as_ref().expect("a running node").id()
-    }
-
-    /// Waits until the node answers PING.
-    pub fn wait_answering(&self, index: usize) {
-        let address = SocketAddr::from(([127, 0, 0, 1], self.nodes[index].client));
-        wait::until(&format!("node {index} answers"), PATIENCE, || {
-            self.assert_alive(index);
-            TcpStream::connect(address).map_err(|error| error.to_string())?;
-            let mut connection =
-                Connection::open(address, Duration::from_secs(1)).map_err(|e| e.to_string())?;
-            let reply = connection.call("PING").map_err(|error| error.to_string())?;
-            if reply.text() == "PONG" { Ok(()) } else { Err(format!("{reply:?}")) }
-        });
-    }
-
-    /// Waits until every running node says: all running nodes up, one epoch, every slot served, nothing moving.
-    pub fn wait_ready(&self, limit: Duration) {
-        wait::until("the cluster is ready", limit, || {
-            self.running().into_iter().for_each(|index| self.assert_alive(index));
-            self.ready()
-        });
-    }
-
-    /// Panics when a node that should run has ended by itself.
-    fn assert_alive(&self, index: usize) {
-        // our own child that has ended is a zombie until we wait for it
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid(index))).unwrap_or_default();
-        assert!(!stat.is_empty() && !stat.contains(") Z "), "node {index} ended by itself");
-    }
-
-    /// Is it ready, or why not?
-    ///
-    /// # Errors
-    /// The first thing that is not as it will be.
-    pub fn ready(&self) -> Result<(), String> {
-        let running = self.running();
-        let mut epochs = BTreeSet::new();
-        for &index in &running {
-            let status = self.status(index).map_err(|error| format!("node {index}: {error}"))?;
-            let up = status["nodes"].as_array().into_iter().flatten().filter(|node| is_up(node)).count();
-            if up != running.len() {
-                return Err(format!("node {index} sees {up} nodes up of {}", running.len()));
-            }
-            let moving = moving(&status);
-            if moving != 0 {
-                return Err(format!("node {index} sees {moving} partitions moving"));
-            }
-            epochs.insert(status["epoch"].as_u64());
-        }
-        if epochs.len() == 1 { Ok(()) } else { Err(format!("epochs {epochs:?}")) }
-    }
-
-    /// `KORUM STATUS JSON` of one node, after `CLUSTER INFO` said ok.
-    ///
-    /// # Errors
-    /// When the node does not answer, or its state is not ok.
-    pub fn status(&self, index: usize) -> Result<Value, String> {
-        let address = SocketAddr::from(([127, 0, 0, 1], self.nodes[index].client));
-        let mut connection = Connection::open(address, Duration::from_secs(1)).map_err(|e| e.to_string())?;
-        let info = connection.call("CLUSTER INFO").map_err(|error| error.to_string())?.text();
-        if !info.contains("cluster_state:ok") {
-            return Err(info.lines().next().unwrap_or("no CLUSTER INFO").to_owned());
-        }
-        let text = connection.call("KORUM STATUS JSON").map_err(|error| error.to_string())?.text();
-        serde_json::from_str(&text).map_err(|error| format!("KORUM STATUS JSON: {error}: {text}"))
     }
 
     fn print_logs(&self) {
@@ -489,16 +385,6 @@ pub fn resident_bytes(pid: u32) -> u64 {
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a process has memory");
     let kilobytes = line.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok());
     kilobytes.expect("VmRSS is a number") << 10
-}
-
-/// Up, and a member.
-fn is_up(node: &Value) -> bool {
-    node["state"] == "up" || node["state"] == "leaving"
-}
-
-/// How many partitions have holders that differ from their replica set.
-fn moving(status: &Value) -> u64 {
-    status["moving"].as_u64().unwrap_or(0)
 }
 
 fn clone(file: &File) -> File {

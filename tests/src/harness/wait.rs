@@ -18,6 +18,14 @@ pub fn until<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Result<T
     }
 }
 
+/// The same for what takes a moment, and is so or not.
+///
+/// # Panics
+/// When it is not so after ten seconds.
+pub fn so(what: &str, mut is_so: impl FnMut() -> bool) {
+    until(what, Duration::from_secs(10), || if is_so() { Ok(()) } else { Err("it is not so".to_owned()) });
+}
+
 /// Sets a flag when it goes, so also when the test fails: threads of a scope that work until then would never end
 /// otherwise, and the test with them.
 pub struct Ends<'a>(pub &'a AtomicBool);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::*;
-use crate::admin::info::example;
+use crate::admin::info::tests::example;
 use crate::net::session::PortKind;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/METRICS.md");

@@ -199,8 +199,7 @@ impl Relay {
             }
         }
         let (count, stats) = (trip.order.len() as u64, node.stats.of(worker_number()));
-        stats.add_own(Counter::Hits, hits);
-        stats.add_own(Counter::Misses, misses);
+        stats.add_looks(hits, misses);
         stats.add_own(Counter::InRows, hits + misses);
         if count > hits + misses {
             stats.add(Counter::Forwarded, count - hits - misses);

@@ -4,7 +4,6 @@
 //! Not here: whose keys it carries, and how long it is waited for (`net::connection::relay`).
 
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
@@ -13,7 +12,7 @@ use korum_protocol::rope::Rope;
 use tokio::sync::oneshot;
 
 use super::answers::encode_one;
-use super::{Answer, Forwards, GLANCE, Head, Outcome, Unsent};
+use super::{Answer, Forwards, GLANCE, Outcome};
 use crate::dispatch::glance::{self, Glancer};
 use crate::node::Node;
 
@@ -27,11 +26,8 @@ impl Forwards {
     /// Asks a peer for a glance at these keys; never waits.
     #[must_use]
     pub fn glance(&self, target: NodeId, keys: &[u8]) -> Glance {
-        Glance(self.channel(target).filter(|channel| channel.version >= GLANCE_SINCE).and_then(|channel| {
-            let id = channel.ids.fetch_add(1, Ordering::Relaxed);
-            let head = Head::from_slice(&id.to_be_bytes());
-            channel.append(Unsent { id, kind: GLANCE, head, requests: keys.into() }, 1)
-        }))
+        let channel = self.channel(target).filter(|channel| channel.version >= GLANCE_SINCE);
+        Glance(channel.and_then(|channel| channel.ask(GLANCE, &[], keys.into(), 1)).map(|(_, sights)| sights))
     }
 }
 

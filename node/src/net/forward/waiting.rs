@@ -14,7 +14,7 @@ use korum_protocol::rope::Rope;
 use tokio::sync::{mpsc, oneshot};
 
 use super::answers::encode_answers;
-use super::{Answer, Channel, ForwardError, Forwards, Head, Outcome, Unsent, WAITING};
+use super::{Answer, Channel, ForwardError, Forwards, Outcome, WAITING};
 use crate::dispatch::blocking::park::Parked;
 use crate::dispatch::blocking::{self, Attempt, unpark};
 use crate::dispatch::caller::CALLER_BYTES;
@@ -42,16 +42,12 @@ impl Forwards {
         request: &Bytes,
     ) -> WaitingCall {
         let Some(channel) = self.channel(target) else { return WaitingCall { sent: None, receiver: None } };
-        let id = channel.ids.fetch_add(1, Ordering::Relaxed);
-        let mut head = Head::from_slice(&id.to_be_bytes());
-        head.extend_from_slice(&caller);
-        head.extend_from_slice(&token.client.to_be_bytes());
-        head.extend_from_slice(&token.number.to_be_bytes());
-        head.push(u8::from(is_resumed));
+        let (client, number) = (token.client.to_be_bytes(), token.number.to_be_bytes());
         let mut requests = Rope::new();
         requests.push(request.clone());
-        let receiver = channel.append(Unsent { id, kind: WAITING, head, requests }, 1);
-        WaitingCall { sent: receiver.is_some().then_some((channel, id)), receiver }
+        let asked = channel.ask(WAITING, &[&caller, &client, &number, &[is_resumed.into()]], requests, 1);
+        let (id, receiver) = asked.unzip();
+        WaitingCall { sent: id.map(|id| (channel, id)), receiver }
     }
 }
 

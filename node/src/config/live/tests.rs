@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
 use super::*;
 use crate::config::Action;
+use crate::net::outbox::Limits;
 use crate::net::tls::testing::Authority;
 
 fn live() -> Live {
