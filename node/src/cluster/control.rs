@@ -20,6 +20,7 @@ use super::ask::exchange;
 use super::liveness::Why;
 use super::shared::{Shared, lock, peer_address};
 use super::{canvass, meet, reform};
+use crate::env::Tick;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
 
@@ -34,6 +35,8 @@ const TURN: Duration = Duration::from_millis(1);
 const REACH: Duration = Duration::from_secs(1);
 /// Longest time that a leader who goes waits for agreements under way; without a quorum they do not come.
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
+/// For so long it takes no others then: more than going takes, less than a proposal may. If it still leads, it is needed.
+const RETIRED: Duration = Duration::from_secs(1);
 
 /// Decodes, answers, encodes.
 pub(super) async fn handle(shared: &Arc<Shared>, from: NodeId, is_member: bool, request: Bytes) -> Bytes {
@@ -365,16 +368,26 @@ async fn is_there(shared: &Shared, node: NodeId, address: &str) -> bool {
     exchange(shared, node, address, ControlRequest::WhoLeads, HEIR).await.is_ok()
 }
 
-/// Takes no more proposals, and returns when those that it has taken are answered: for a leader that is about to go.
+/// Takes no proposals for a while, and returns when those that it has taken are answered: for a leader that is about to go.
 /// Whoever lost an answer could not tell whether a change was their own.
 pub(super) async fn retire(shared: &Shared) {
-    if let Ok(mut takes) = timeout(LAST_ANSWERS, shared.takes_proposals.write()).await {
-        *takes = false;
+    if let Ok(mut from) = timeout(LAST_ANSWERS, shared.takes_proposals_from.write()).await {
+        *from = shared.clock.now() + RETIRED;
+    }
+}
+
+/// Takes proposals again at once: a leader that cannot go may need one for it.
+pub(super) fn resume(shared: &Shared) {
+    // While it takes some, they hold the lock.
+    if let Ok(mut from) = shared.takes_proposals_from.try_write() {
+        *from = Tick::default();
     }
 }
 
 async fn agree(shared: &Shared, change: MapChange) -> ControlReply {
-    let Some(_taken) = shared.takes_proposals.try_read().ok().filter(|takes| **takes) else {
+    let Some(_taken) =
+        shared.takes_proposals_from.try_read().ok().filter(|from| **from <= shared.clock.now())
+    else {
         return ControlReply::NotLeader(LeaderHint { leader: None, address: None });
     };
     match shared.consensus.propose(change).await {

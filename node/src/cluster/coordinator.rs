@@ -178,6 +178,9 @@ async fn decide(shared: Arc<Shared>, node: NodeId, incarnation: Incarnation, cha
 
 async fn take(shared: Arc<Shared>, step: Step, view: Arc<View>) {
     tracing::info!(?step, "membership");
+    if step.dismisses(shared.me()) && !view.holds(shared.me()) {
+        control::retire(&shared).await;
+    }
     let consensus = &shared.consensus;
     let work = async {
         match &step {
@@ -195,17 +198,13 @@ async fn take(shared: Arc<Shared>, step: Step, view: Arc<View>) {
             }
             Step::SetVoters(voters) => consensus.set_voters(voters.clone()).await,
             Step::Forget(node) => consensus.propose(MapChange::Forget { node: *node }).await.map(drop),
-            Step::Remove(node) => {
-                if *node == shared.me() {
-                    control::retire(&shared).await;
-                }
-                consensus.remove(*node).await
-            }
+            Step::Remove(node) => consensus.remove(*node).await,
         }
     };
     let result = timeout(STEP, work).await.unwrap_or(Err(ProposeError::Unknown("it took too long".into())));
     if let Err(error) = result {
         tracing::warn!(?step, %error, "a step of membership did not succeed");
+        control::resume(&shared);
         sleep(STEP_PAUSE).await;
     }
     lock(&shared.leading).stepping = false;

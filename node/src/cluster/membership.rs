@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
-use korum_protocol::map::{ClusterMap, Liveness, Membership};
+use korum_protocol::map::{ClusterMap, Liveness, Membership, NodeRecord};
 
 use korum_raft::Voters;
 
@@ -34,6 +34,18 @@ pub enum Step {
     Forget(NodeId),
     /// Raft still knows a node that is not in the map.
     Remove(NodeId),
+}
+
+impl Step {
+    /// Is a node without a vote afterwards, or without its place?
+    #[must_use]
+    pub fn dismisses(&self, node: NodeId) -> bool {
+        match self {
+            Self::SetVoters(voters) => !voters.contains(&node),
+            Self::Forget(who) | Self::Remove(who) => *who == node,
+            Self::SetVersion(_) | Self::AddLearner(_) | Self::Admit { .. } => false,
+        }
+    }
 }
 
 /// What the leader knows besides the map.
@@ -103,15 +115,16 @@ pub fn next_step(situation: &Situation<'_>) -> Option<Step> {
 }
 
 /// A goal that takes away at most one voter: first one that is down and no member any more, for it never comes back,
-/// then another one that is down, then one that is there. Each set on the way must have a quorum of living nodes.
+/// then another one that is down, then one that leaves, then one that stays. Each set on the way must have a quorum of
+/// living nodes, also a moment later: a leader that leaves may be about to stop, so it goes before the others that do.
 fn one_less(situation: &Situation<'_>, goal: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let Situation { me, map, raft, .. } = situation;
-    let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(korum_protocol::map::NodeRecord::is_up);
+    let lives = |node: &NodeId| node == me || map.nodes.get(node).is_some_and(NodeRecord::is_up);
     let first = raft
         .voters
         .difference(&goal)
         .copied()
-        .min_by_key(|node| (node == me, is_up(node), belongs(map, node), *node));
+        .min_by_key(|node| (lives(node), belongs(map, node), node != me, *node));
     let mut next: BTreeSet<NodeId> = raft.voters.union(&goal).copied().collect();
     if let Some(first) = first {
         next.remove(&first);
@@ -122,7 +135,7 @@ fn one_less(situation: &Situation<'_>, goal: BTreeSet<NodeId>) -> BTreeSet<NodeI
 fn choose_voters(situation: &Situation<'_>) -> BTreeSet<NodeId> {
     let Situation { me, map, raft, .. } = situation;
     let belongs = |node: &NodeId| belongs(map, node);
-    let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(korum_protocol::map::NodeRecord::is_up);
+    let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(NodeRecord::is_up);
     let is_lost =
         |node: &NodeId| !is_up(node) && (situation.down_for)(*node) >= situation.voter_replace_after;
     let is_excluded = |node: &NodeId| {
@@ -198,7 +211,7 @@ fn least_needed(
     me: NodeId,
 ) -> Option<NodeId> {
     let crowd = crowds(map, chosen);
-    let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(korum_protocol::map::NodeRecord::is_up);
+    let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(NodeRecord::is_up);
     chosen.iter().copied().filter(|node| *node != me).max_by_key(|node| {
         let crowd = crowd.get(zone(map, *node)).copied().unwrap_or(0);
         (!present.contains(node), !belongs(map, node), !is_up(node), crowd, *node)

@@ -17,7 +17,7 @@ use super::identity::Identity;
 use super::lease::{Grants, Lease, Timing};
 use super::liveness::{EvidenceLog, Watch};
 use super::{Callbacks, Legacy, Standing};
-use crate::env::Clock;
+use crate::env::{Clock, Tick};
 use crate::net::peer::{LocalPeer, PeerEvent, PeerRpc};
 use korum_raft::Consensus;
 
@@ -57,8 +57,8 @@ pub(super) struct Shared {
     pub known_epoch: AtomicU64,
     /// What this node knows as leader.
     pub leading: Mutex<Leading>,
-    /// Does it take proposals when it leads? Each one holds this until it is answered.
-    pub takes_proposals: RwLock<bool>,
+    /// From when on it takes proposals, if it leads. Each one holds this until it is answered.
+    pub takes_proposals_from: RwLock<Tick>,
     /// What this node has seen of others.
     pub evidence: Mutex<EvidenceLog>,
     /// Whom another node named as the leader, when Raft does not know.

@@ -108,6 +108,21 @@ fn a_leaving_node_that_nobody_can_replace_votes_until_it_holds_nothing() {
     assert_eq!(step(&map, &[1], &is_empty), Some(Step::Forget(NodeId(2))));
 }
 
+/// Otherwise it stops between two steps, and leaves the others with one vote of two.
+#[test]
+fn a_leader_that_leaves_gives_its_vote_up_before_any_that_stays() {
+    let mut map = map_of(3);
+    record_of(&mut map, 1).membership = Membership::Leaving;
+    let is_empty = |node| node != NodeId(1);
+    for liveness in [Liveness::Up, Liveness::Down { excluded: false }] {
+        record_of(&mut map, 1).liveness = liveness;
+        assert_eq!(step(&map, &[1, 2, 3], &is_empty), Some(Step::SetVoters(set([2, 3]))));
+    }
+    assert_eq!(step(&map, &[2, 3], &is_empty), Some(Step::SetVoters(set([2]))));
+    record_of(&mut map, 3).liveness = Liveness::Down { excluded: false };
+    assert_eq!(step(&map, &[1, 2, 3], &is_empty), Some(Step::SetVoters(set([1, 2]))), "3 cannot vote");
+}
+
 #[test]
 fn forgotten_voters_go_before_living_ones_so_that_every_step_has_a_quorum() {
     let mut map = map_of(3);
