@@ -62,3 +62,45 @@ fn a_drain_under_load_moves_only_what_the_node_held() {
     assert!(after.iter().all(|holders| !holders.contains(&leaver)), "it still holds something");
     assert_eq!(moved, held, "exactly what it held moves");
 }
+
+#[test]
+fn a_leader_of_three_that_is_stopped_while_it_is_drained_leaves_a_quorum() {
+    for _ in 0..size(3, 20) {
+        let mut cluster = Cluster::start(3);
+        load_keys(&cluster, 1_000);
+        let leader = cluster.leader().expect("a leader");
+        let other = (leader + 1) % 3;
+        let drain = format!("KORUM DRAIN {}", cluster.id(leader));
+        assert_eq!(cluster.client(other).call(&drain).expect("DRAIN").error(), None);
+        assert!(cluster.terminate(leader), "it ends in good order");
+        wait::until("the others have forgotten it", PATIENCE, || {
+            let nodes = cluster.status(other)?["nodes"].as_array().map_or(0, Vec::len);
+            if nodes == 2 { Ok(()) } else { Err(format!("{nodes} nodes are known")) }
+        });
+        cluster.wait_ready(PATIENCE);
+        assert_loaded(&cluster, other, 1_000);
+    }
+}
+
+#[test]
+fn moves_that_are_called_off_break_no_link() {
+    let _alone = alone();
+    let cluster = Cluster::start(3);
+    load_keys(&cluster, 20_000);
+    let writers = Writers::start(&cluster.ports_without(2), &steady("called off"));
+    let (mut operator, id) = (cluster.client(0), cluster.id(2));
+    let mut weigh = |weight| {
+        assert_eq!(operator.call(&format!("KORUM WEIGHT {id} {weight}")).expect("WEIGHT").error(), None);
+    };
+    for _ in 0..size(5, 50) {
+        let streamed = cluster.figure("sync_full");
+        weigh(4);
+        wait::so("copies are under way", || cluster.figure("sync_full") > streamed);
+        weigh(1);
+        cluster.wait_ready(PATIENCE);
+    }
+    assert_no_errors(&writers.stop());
+    for node in 0..3 {
+        assert!(!cluster.log(node).contains("does not follow that primary"), "node {node} refused a stream");
+    }
+}

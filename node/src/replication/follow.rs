@@ -25,7 +25,7 @@ use tokio::time::MissedTickBehavior;
 use super::aside::Aside;
 use super::effect::Effect;
 use super::message::{self, Acknowledged, Answer, Body, Compared, HEADER_BYTES, Message, SHORTAGE_SINCE};
-use super::replica;
+use super::replica::{self, Refused};
 use super::session::{ANSWER, LARGE_MESSAGES, MESSAGES};
 use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
@@ -225,6 +225,12 @@ impl Applied {
     }
 }
 
+/// The view in force, once it is as new as this.
+async fn view_of(node: &Node, epoch: Epoch) -> Result<Arc<View>, &'static str> {
+    node.reached(epoch, MAP_WAIT).await.ok_or("this node's map does not follow")?;
+    Ok(node.view())
+}
+
 /// Is this frame in the large lane only because it had to follow a larger one, or a chunk, of its partition?
 fn is_short_write(body: &[u8]) -> bool {
     let first = body.get(HEADER_BYTES..).map(|mut messages| message::decode(&mut messages));
@@ -255,8 +261,7 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
     let mut source = if body.len() > PIECE_BYTES { Source::of(body.clone()) } else { Source::none() };
     let header = (input.try_get_u64(), input.try_get_u64());
     let (Ok(epoch), Ok(last)) = header else { return Err("truncated frame".into()) };
-    node.reached(Epoch(epoch), MAP_WAIT).await.ok_or("this node's map does not follow")?;
-    let mut view = node.view();
+    let mut view = view_of(node, Epoch(epoch)).await?;
     let mut left_before_pause = APPLY_BYTES;
     let mut garbage = Garbage::default();
     let mut cold_bytes = input.len();
@@ -271,10 +276,8 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
         }
         // A primary speaks as soon as it takes its role, before its own map is in force for routing.
         if message.era > view.map.epoch {
-            node.reached(message.era, MAP_WAIT).await.ok_or("this node's map does not follow")?;
-            view = node.view();
+            view = view_of(node, message.era).await?;
         }
-        let row = view.row(message.partition);
         let is_large = before - input.len() > PIECE_BYTES;
         if is_large {
             let ranges: Vec<_> = replica::strings(&message)
@@ -283,19 +286,29 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
                 .collect();
             source.copy_out(ranges.into_iter()).await;
         }
-        let mut receive = |partition: &mut Partition| {
-            if turn.is_over() {
-                return Err("the peer has opened a newer connection".into());
-            }
-            replica::receive(partition, node.id(), sender, row, &message, &source, &mut garbage)
-                .map_err(|error| error.to_string())
-        };
         let (store, id) = (node.store(), message.partition);
-        compared.extend(if is_large && !message.is_streamed() {
-            store.hold_for_long(store.occupy(id).await, |partition| receive(partition))?
-        } else {
-            receive(&mut *store.lock_in_turn(id).await)?
-        });
+        let received = loop {
+            let mut receive = |partition: &mut Partition| {
+                let row = view.row(id);
+                (!turn.is_over()).then(|| {
+                    replica::receive(partition, node.id(), sender, row, &message, &source, &mut garbage)
+                })
+            };
+            let received = if is_large && !message.is_streamed() {
+                store.hold_for_long(store.occupy(id).await, |partition| receive(partition))
+            } else {
+                receive(&mut *store.lock_in_turn(id).await)
+            };
+            match received.ok_or("the peer has opened a newer connection")? {
+                // Roles change before the view does: the copy may have been given up by a map that no longer wants it.
+                Err(Refused::NotFollowing(_)) if view.map.epoch < node.speaking_epoch() => {
+                    view = view_of(node, node.speaking_epoch()).await?;
+                }
+                received => break received,
+            }
+        };
+        compared.extend(received.map_err(|error| error.to_string())?);
+        let row = view.row(id);
         // A move can wait; a copy that is missing, or that clients wait for, cannot.
         if message.is_streamed()
             && row.holders.len() >= row.replica_set.len()
