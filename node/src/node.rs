@@ -170,6 +170,7 @@ impl Node {
             executor,
         };
         node.scripts.set_time_limit(config.limits.lua_time_limit);
+        node.scripts.set_room(config.limits.script_bytes());
         let node = Arc::new(node);
         let store = Arc::downgrade(&node);
         node.cluster.tell_holds_keys(move || store.upgrade().is_none_or(|node| node.store.holds_keys()));

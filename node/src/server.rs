@@ -181,7 +181,7 @@ async fn live(
     executor.spawn_aside(gather::run(Arc::clone(&node)));
     executor.spawn_on_each(|worker| round::run(Arc::clone(&node), worker));
     executor.spawn(expire::run(Arc::clone(&node)));
-    executor.spawn(tend::run(Arc::clone(&node)));
+    executor.spawn_aside(tend::run(Arc::clone(&node)));
     tasks.spawn(track::guard(Arc::clone(&node)));
     tasks.spawn(functions::keep(Arc::clone(&node)));
     tasks.spawn(sample_stats(Arc::clone(&node)));

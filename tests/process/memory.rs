@@ -1,9 +1,81 @@
-//! Memory that data has left goes back to the system.
+//! Memory is counted as it is taken, what is kept beside keys is bounded, and what data has left goes back to the system.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use korum_tests::harness::cluster::{Cluster, resident_bytes};
+use korum_tests::harness::resp::Connection;
 use korum_tests::harness::{alone, wait};
+
+/// Sends these lines for each number, which stands for `#` in them.
+fn repeat(client: &mut Connection, lines: &[&str], numbers: Range<usize>) {
+    let command = |number: usize, line: &str| -> Vec<Vec<u8>> {
+        line.replace('#', &number.to_string()).split(' ').map(Vec::from).collect()
+    };
+    let commands: Vec<_> =
+        numbers.flat_map(|number| lines.iter().map(move |line| command(number, line))).collect();
+    for part in commands.chunks(500) {
+        let replies = client.pipeline(part).expect("replies");
+        assert_eq!(replies.iter().find_map(|reply| reply.error()), None, "{lines:?}");
+    }
+}
+
+#[test]
+fn small_collections_are_counted_as_what_they_take() {
+    const ROUND_BYTES: u64 = 16 << 20;
+    let long = "x".repeat(100);
+    let (group, entry, read) =
+        ("XGROUP CREATE # g 0 MKSTREAM", "XADD # * a b", "XREADGROUP GROUP g c STREAMS # >");
+    let shapes: [&[&str]; 8] = [
+        &[entry],
+        &[group, entry, read],
+        &[group, "XADD # 1 a b", read, "XACK # g 1"],
+        &["HSET # f v", "HEXPIRE # 1000 FIELDS 1 f"],
+        &[&format!("HSET # f {long}")],
+        &[&format!("ZADD # 1 {long}")],
+        &[&format!("SADD # {long}")],
+        &[&format!("RPUSH # {long}")],
+    ];
+    for lines in shapes {
+        // Under a limit it has no large pages, which grow in steps.
+        let cluster = Cluster::start_with(1, &["--maxmemory", "120mb"]);
+        let (mut client, mut keys) = (cluster.client(0), 0);
+        // The first round fills what an empty node has left over.
+        let [before, after] = [1, 2].map(|round| {
+            while client.figure("used_memory_dataset") < round * ROUND_BYTES {
+                repeat(&mut client, lines, keys..keys + 2_000);
+                keys += 2_000;
+            }
+            (client.figure("used_memory_dataset"), resident_bytes(cluster.pid(0)))
+        });
+        let ratio = after.1.saturating_sub(before.1) as f64 / (after.0 - before.0) as f64;
+        println!("{:.20?}: {} bytes a key, {ratio:.2} times that are resident", lines, after.0 / keys as u64);
+        assert!((0.7..1.3).contains(&ratio), "{lines:?}: {ratio:.2} times what is counted is resident");
+    }
+}
+
+#[test]
+fn scripts_and_what_clients_keep_take_a_part_of_the_limit() {
+    const LIMIT: u64 = 64 << 20;
+    let cluster = Cluster::start_with(1, &["--maxmemory", &LIMIT.to_string()]);
+    let (mut client, long) = (cluster.client(0), "x".repeat(1_000));
+    repeat(&mut client, &[&format!("SCRIPT LOAD return'#{long}'")], 0..5_000);
+    assert!((LIMIT / 64..LIMIT / 32).contains(&client.figure("used_memory_scripts_eval")));
+    let mut listener = cluster.client(0);
+    let id = listener.call("CLIENT ID").expect("an id").integer().expect("a number");
+    assert!(client.call(&format!("CLIENT TRACKING ON REDIRECT {id}")).expect("TRACKING").is_ok());
+    repeat(&mut client, &[&format!("GET #{long}")], 0..10_000);
+    assert!((LIMIT / 32..LIMIT / 16).contains(&(client.figure("tracking_total_keys") * 1_000)));
+}
+
+#[test]
+fn of_the_commands_that_a_client_has_waited_in_only_the_last_is_remembered() {
+    let cluster = Cluster::start(2);
+    let mut client = cluster.client(0);
+    repeat(&mut client, &["RPUSH # x", "BLPOP # 1"], 0..2_000);
+    // One at each node; they are looked at when they are more than twice as many as were left.
+    wait::so("the others are forgotten", || (2..=4).contains(&cluster.figure("commands_served_remembered")));
+}
 
 #[test]
 fn backlogs_keep_no_pages_of_values_that_are_gone() {

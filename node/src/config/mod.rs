@@ -37,8 +37,9 @@ pub use value::{AuthClients, CertificateUser, Consistency, HostPort, LogFormat, 
 pub const CLUSTER_PORT_OFFSET: u16 = 10_000;
 /// Distance from the client port to the peer port, unless one is given.
 pub const PEER_PORT_OFFSET: u16 = 20_000;
-/// The part of the memory limit that backlogs take at most: they count against it, and no eviction makes them shorter.
-const BACKLOG_PART: u64 = 16;
+/// The part of the memory limit that each of these takes at most, since no eviction makes them smaller: backlogs, the
+/// names of keys that clients keep; and scripts half of it.
+const BESIDE_PART: u64 = 16;
 
 /// Everything that can be set. Complete and checked when it comes from [`Config::load`].
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -323,8 +324,19 @@ impl Limits {
     /// What the backlogs of all partitions may take together, bytes.
     #[must_use]
     pub fn backlog_bytes(&self) -> usize {
-        let most = if self.maxmemory == 0 { u64::MAX } else { self.maxmemory / BACKLOG_PART };
-        self.backlog.min(most) as usize
+        self.beside_keys_bytes().min(self.backlog as usize)
+    }
+
+    /// What the scripts that are kept may take, bytes.
+    #[must_use]
+    pub fn script_bytes(&self) -> usize {
+        self.beside_keys_bytes() / 2
+    }
+
+    /// What any one thing may take that is kept beside the keys, bytes.
+    #[must_use]
+    pub fn beside_keys_bytes(&self) -> usize {
+        if self.maxmemory == 0 { usize::MAX } else { (self.maxmemory / BESIDE_PART) as usize }
     }
 
     /// Longest wait for other nodes of a request that carries so many bytes.

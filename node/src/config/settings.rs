@@ -236,7 +236,7 @@ settings! {
     limits.client_query_buffer_limit "client-query-buffer-limit" One live (bytes(1 << 20, 4 * GIB)) "Most bytes of a connection that are not yet parsed";
     limits.client_output_buffer_limit "client-output-buffer-limit" Parts live (output_limits) "Close a client that leaves so many bytes unread, or so many for some seconds";
     limits.maxmemory_clients "maxmemory-clients" One live (share) "Memory for requests and replies of all clients; beyond it those that hold most are closed; 0 sets no limit";
-    limits.tracking_table_max_keys "tracking-table-max-keys" One live (number(0, i64::MAX as u64)) "Most keys that clients may keep (CLIENT TRACKING); 0 sets no limit";
+    limits.tracking_table_max_keys "tracking-table-max-keys" One live (number(0, i64::MAX as u64)) "Most keys that clients may keep (CLIENT TRACKING), within a sixteenth of maxmemory; 0 sets no other limit";
     limits.lua_time_limit "lua-time-limit" Millis live (duration(1, LONG)) "End a script that runs for longer";
     limits.backlog "repl-backlog-size" One live (bytes(0, i64::MAX as u64)) "Memory for what brings a copy that was away up to date, a sixteenth of maxmemory at most; 0: it is streamed";
     limits.databases "databases" One (number(1, u64::from(DATABASES_MAX))) "Databases that clients choose from with SELECT";

@@ -54,7 +54,11 @@ fn take_over(node: &Arc<Node>, names: &[&'static str]) {
             "timeout" => node.clients.wake_all(),
             "lua-time-limit" => node.scripts.set_time_limit(config.limits.lua_time_limit),
             "log-level" => log::set_level(&config.log.level),
-            "repl-backlog-size" | "maxmemory" => resize_backlogs(node),
+            "repl-backlog-size" => resize_backlogs(node),
+            "maxmemory" => {
+                resize_backlogs(node);
+                node.scripts.set_room(config.limits.script_bytes());
+            }
             "rereplicate-after" => node.cluster().set_rereplicate_after(config.cluster.rereplicate_after),
             "connect-timeout" => node.cluster().rpc().set_connect_timeout(config.network.connect_timeout),
             _ => {}

@@ -27,6 +27,7 @@ use crate::command::tracking::Outcome;
 use crate::net::clients::Client;
 use crate::net::session::Session;
 use crate::net::tracking::Terms;
+use crate::net::tracking::table::Bounds;
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::store::database::split;
@@ -81,9 +82,10 @@ pub fn before(
     let Ok(keys) = key_positions(spec, args) else { return };
     let view = node.view();
     let is_sure = !caller.reads_copies && node.is_leased() && node.clients.tracker.is_sure(&view, node.id());
-    let keys_max = node.live.tracking_table_max_keys();
+    let bounds =
+        Bounds { keys: node.live.tracking_table_max_keys(), bytes: node.config().limits.beside_keys_bytes() };
     let keys = keys.map(|at| &args[at]);
-    node.clients.tracker.reads(client, keys, is_sure, options.is_broadcast, keys_max, &terms(node));
+    node.clients.tracker.reads(client, keys, is_sure, options.is_broadcast, bounds, &terms(node));
 }
 
 /// Tells the caches what a command has changed, by the names of the keys, whatever their database, as Redis does. To

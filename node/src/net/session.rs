@@ -10,6 +10,7 @@ use korum_protocol::acl::{User, Users};
 use korum_protocol::id::Epoch;
 use korum_protocol::map::PartitionId;
 use korum_protocol::resp::ProtocolVersion;
+use rand::Rng;
 
 use crate::acl::Gate;
 use crate::command::tracking;
@@ -17,6 +18,7 @@ use crate::config::Consistency;
 use crate::dispatch::caller::Spared;
 use crate::dispatch::transaction::Transaction;
 use crate::dispatch::{Caller, Port};
+use crate::env::random::random;
 
 /// Which of the two client-facing ports a connection came through.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -81,6 +83,8 @@ pub struct Session {
     pub tracking: Option<tracking::Options>,
     /// Close it once what was written so far is sent.
     pub closing: bool,
+    /// The number of its last command that may wait.
+    last_wait: Option<u64>,
 }
 
 impl Session {
@@ -108,7 +112,15 @@ impl Session {
             is_executing: false,
             tracking: None,
             closing: false,
+            last_wait: None,
         }
+    }
+
+    /// The number of a command that may wait (`store::served::Token`).
+    pub fn next_wait(&mut self) -> u64 {
+        *self
+            .last_wait
+            .insert(self.last_wait.map_or_else(|| random().next_u64(), |last| last.wrapping_add(1)))
     }
 
     /// On which terms it asks at this moment; `default` is what writes wait for unless it was told.

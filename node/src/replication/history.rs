@@ -45,8 +45,8 @@ impl History {
     /// From now on it remembers so many effects.
     pub fn set_backlog_max(&mut self, backlog_max: usize) {
         self.backlog_max = backlog_max;
-        if self.backlog.len() > backlog_max {
-            self.backlog.drain(..self.backlog.len() - backlog_max);
+        if self.backlog.capacity() > backlog_max {
+            self.backlog.drain(..self.backlog.len().saturating_sub(backlog_max));
             self.backlog.shrink_to_fit();
         }
     }
@@ -126,7 +126,7 @@ impl History {
     /// The content is not that of any position any more.
     pub fn forget(&mut self) {
         self.path.clear();
-        self.backlog.clear();
+        self.backlog = VecDeque::new();
     }
 
     /// The content was replaced by that of a copy with this path.

@@ -162,3 +162,19 @@ fn an_unknown_copy_has_nothing_in_common() {
     assert_eq!((history.position(), history.common(&[at(1, 1)])), (None, None));
     assert_eq!(copy(&[at(1, 1)], &[]).history.common(&Path::new()), None);
 }
+
+#[test]
+fn a_backlog_that_is_forgotten_or_cut_gives_its_memory_back() {
+    let full = || {
+        let mut history = History::new(512);
+        history.keep(true);
+        history.begin(Epoch(1));
+        (0..512).for_each(|place| history.step(Some(HashPosition::new(place))));
+        history
+    };
+    let (mut forgotten, mut emptied) = (full(), full());
+    forgotten.forget();
+    emptied.step(None);
+    emptied.set_backlog_max(8);
+    assert_eq!((full().memory_bytes(), forgotten.memory_bytes(), emptied.memory_bytes()), (4096, 0, 0));
+}

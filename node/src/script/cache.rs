@@ -5,7 +5,7 @@
 //! functions there are (`functions`).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -24,6 +24,10 @@ use korum_protocol::acl::Users;
 pub const SCRIPT_BYTES_MAX: usize = 4 << 20;
 /// Bytes of all scripts that are kept; beyond that the oldest are forgotten.
 const KEPT_BYTES_MAX: usize = 64 << 20;
+/// The same, however small a memory limit is: the scripts of some frameworks.
+const KEPT_BYTES_MIN: usize = 2 << 20;
+/// What a script takes beside its source, about, bytes.
+const BESIDE_BYTES: usize = 128;
 /// Scripts that are kept.
 const KEPT_MAX: usize = 65_536;
 /// How long a script may run unless told otherwise: much less than others wait for an answer, since its partition and
@@ -72,6 +76,7 @@ pub fn parse_hex(text: &[u8]) -> Option<Digest> {
 /// What a node knows of scripts. Shared by all threads; the lock is held for a lookup.
 pub struct Scripts {
     kept: Mutex<Kept>,
+    room_bytes: AtomicUsize,
     time_limit_ms: AtomicU64,
     /// Scripts, and functions, that run now.
     running: [AtomicU64; 2],
@@ -118,10 +123,23 @@ struct Kept {
     bytes: usize,
 }
 
+impl Kept {
+    /// Forgets the oldest, but never the last.
+    fn shrink_to(&mut self, bytes: usize) {
+        while self.order.len() > 1
+            && (self.bytes + self.order.len() * BESIDE_BYTES > bytes || self.order.len() > KEPT_MAX)
+        {
+            let source = self.order.pop_front().and_then(|oldest| self.sources.remove(&oldest));
+            self.bytes -= source.map_or(0, |source| source.len());
+        }
+    }
+}
+
 impl Default for Scripts {
     fn default() -> Self {
         Self {
             kept: Mutex::default(),
+            room_bytes: AtomicUsize::new(KEPT_BYTES_MAX),
             time_limit_ms: AtomicU64::new(TIME_LIMIT.as_millis() as u64),
             running: Default::default(),
             begun: [const { AtomicU64::new(0) }; THREADS],
@@ -161,11 +179,14 @@ impl Scripts {
         kept.bytes += source.len();
         kept.sources.insert(digest, Bytes::copy_from_slice(source));
         kept.order.push_back(digest);
-        while kept.bytes > KEPT_BYTES_MAX || kept.order.len() > KEPT_MAX {
-            let Some(oldest) = kept.order.pop_front() else { break };
-            let source = kept.sources.remove(&oldest);
-            kept.bytes -= source.map_or(0, |source| source.len());
-        }
+        kept.shrink_to(self.room_bytes.load(Relaxed));
+    }
+
+    /// From now on they take about so many bytes at most.
+    pub fn set_room(&self, bytes: usize) {
+        let bytes = bytes.clamp(KEPT_BYTES_MIN, KEPT_BYTES_MAX);
+        self.room_bytes.store(bytes, Relaxed);
+        self.kept().shrink_to(bytes);
     }
 
     /// Forgets all.
@@ -282,8 +303,10 @@ mod tests {
         for number in 0..20_u8 {
             scripts.keep([number; 20], &large);
         }
-        assert_eq!(scripts.sizes(), (16, KEPT_BYTES_MAX));
-        assert!(!scripts.knows(&[3; 20]) && scripts.knows(&[4; 20]));
+        assert_eq!(scripts.sizes(), (15, 15 * SCRIPT_BYTES_MAX));
+        assert!(!scripts.knows(&[4; 20]) && scripts.knows(&[5; 20]));
+        scripts.set_room(0);
+        assert!(scripts.sizes().0 == 1 && scripts.knows(&[19; 20]), "the last one may be about to run");
     }
 
     #[test]

@@ -58,6 +58,7 @@ pub mod garbage;
 pub mod notice;
 pub mod janitor;
 pub mod check;
+mod tree;
 
 #[cfg(test)]
 pub(crate) mod edits;

@@ -41,7 +41,7 @@ pub struct Ranks {
 struct Chunk {
     /// Items of all its blocks.
     len: usize,
-    /// None of them empty, each with room for all that it may have.
+    /// None of them empty, each with room for all that it may have; the first of all grows to that.
     blocks: Vec<Vec<Ranked>>,
 }
 
@@ -64,7 +64,8 @@ impl Ranks {
     /// What it holds on the heap, bytes.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        self.blocks * (BLOCK_ITEMS_MAX * size_of::<Ranked>() + size_of::<Vec<Ranked>>())
+        let room = if self.blocks == 1 { self.chunks[0].blocks[0].capacity() } else { BLOCK_ITEMS_MAX };
+        self.blocks * (room * size_of::<Ranked>() + size_of::<Vec<Ranked>>())
             + self.chunks.capacity() * (size_of::<Chunk>() + 3 * size_of::<usize>())
     }
 
@@ -148,7 +149,7 @@ impl Ranks {
     pub fn insert(&mut self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) {
         let mut spot = self.find(is_before);
         if self.chunks.is_empty() {
-            self.chunks.push(Arc::new(Chunk { len: 0, blocks: vec![block_of(&[])] }));
+            self.chunks.push(Arc::new(Chunk { len: 0, blocks: vec![Vec::new()] }));
             self.blocks = 1;
         }
         let is_last = spot.rank == self.len;
@@ -230,7 +231,7 @@ impl Ranks {
     fn check(&self) {
         let blocks: Vec<_> = self.chunks.iter().flat_map(|chunk| &chunk.blocks).collect();
         assert!(blocks.iter().all(|block| (1..=BLOCK_ITEMS_MAX).contains(&block.len())));
-        assert!(blocks.iter().all(|block| block.capacity() >= BLOCK_ITEMS_MAX));
+        assert!(blocks.len() == 1 || blocks.iter().all(|block| block.capacity() >= BLOCK_ITEMS_MAX));
         assert!(self.chunks.iter().all(|chunk| (1..=CHUNK_BLOCKS_MAX).contains(&chunk.blocks.len())));
         assert!(
             self.chunks.iter().all(|chunk| chunk.len == chunk.blocks.iter().map(Vec::len).sum::<usize>())
@@ -307,6 +308,13 @@ mod tests {
             }
             compare(&ranks, &model)?;
         }
+    }
+
+    #[test]
+    fn few_items_take_little() {
+        let mut ranks = Ranks::default();
+        (0..3).for_each(|item| ranks.insert(ranked(item), |_| true));
+        assert!(ranks.heap_bytes() < 400, "{}", ranks.heap_bytes());
     }
 
     #[test]

@@ -9,18 +9,16 @@
 //! repaired back, or that is being streamed at that moment. A client waits in one command at a time: at each place its
 //! last one is all that is kept.
 //!
-//! A service is needed while its client's node may ask for it; then each copy forgets it by age
-//! ([`Served::forget_old`]).
+//! A service is needed while its client's node may ask for it. Each copy forgets it when it knows of a later one of that
+//! client, in whatever partition ([`Served::forget_over`]), or by age ([`Served::forget_old`]).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::size_of;
 
 use super::position::{HashPosition, HashRange};
+use super::tree;
 
 /// Services that are kept, per partition: only one in which so many clients wait ever keeps so many.
 pub const SERVICES_MAX: usize = 16_384;
-/// What a service takes in the three trees, bytes: they are filled to two thirds.
-const SERVICE_BYTES: usize = 3 * (size_of::<(u64, u64, HashPosition)>() + size_of::<u64>()) * 3 / 2;
 
 /// A waiting command of a client of another node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -29,8 +27,17 @@ pub struct Token {
     pub node: u64,
     /// The client, as that node counts.
     pub client: u64,
-    /// The command: a number by chance.
+    /// The command: a client's first has a number by chance, each later one the next.
     pub number: u64,
+}
+
+impl Token {
+    /// What it shares with the other commands of its client, and not with those of one that had the same id in another
+    /// run. Of two commands in a series, the one with the lower number is over.
+    #[must_use]
+    pub fn series(self) -> (u64, u64, u32) {
+        (self.node, self.client, (self.number >> u32::BITS) as u32)
+    }
 }
 
 /// A command that was served, and the place of the key that served it.
@@ -42,15 +49,18 @@ pub struct Service {
     pub token: Token,
 }
 
+/// Node, client and place.
+type Key = (u64, u64, HashPosition);
+
 /// The last command of each client that was served at each place, at most [`SERVICES_MAX`] in all.
 #[derive(Clone, Debug, Default)]
 pub struct Served {
     /// By node, client and place: the command, and its age.
-    last: BTreeMap<(u64, u64, HashPosition), (u64, u64)>,
+    last: BTreeMap<Key, (u64, u64)>,
     /// By place, node and client.
     places: BTreeSet<(HashPosition, u64, u64)>,
     /// By age, the oldest first.
-    ages: BTreeMap<u64, (u64, u64, HashPosition)>,
+    ages: BTreeMap<u64, Key>,
     newest: u64,
     /// What was the newest when old ones were forgotten last.
     newest_then: u64,
@@ -72,7 +82,12 @@ impl Served {
     /// An estimate of all memory held, bytes; O(1).
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        self.ages.len() * SERVICE_BYTES
+        if self.is_empty() {
+            return 0;
+        }
+        tree::bytes::<Key, (u64, u64)>(self.len())
+            + tree::bytes::<Key, ()>(self.len())
+            + tree::bytes::<u64, Key>(self.len())
     }
 
     /// Forgets what was known already when this was called last, of nodes that cannot ask for it any more.
@@ -83,16 +98,36 @@ impl Served {
         self.newest_then = self.newest;
     }
 
+    /// The commands that are known.
+    pub fn tokens(&self) -> impl Iterator<Item = Token> {
+        self.last.iter().map(|(&(node, client, _), &(number, _))| Token { node, client, number })
+    }
+
+    /// Forgets the commands that are over.
+    pub fn forget_over(&mut self, is_over: impl Fn(Token) -> bool) {
+        let gone: Vec<Key> = self
+            .last
+            .keys()
+            .zip(self.tokens())
+            .filter(|(_, token)| is_over(*token))
+            .map(|(key, _)| *key)
+            .collect();
+        gone.into_iter().for_each(|key| self.remove(key));
+    }
+
     /// Forgets the older half.
     pub fn forget_half(&mut self) {
         let gone: Vec<_> = self.ages.values().take(self.ages.len().div_ceil(2)).copied().collect();
         gone.into_iter().for_each(|key| self.remove(key));
     }
 
-    fn remove(&mut self, (node, client, place): (u64, u64, HashPosition)) {
+    fn remove(&mut self, (node, client, place): Key) {
         self.places.remove(&(place, node, client));
         if let Some((_, age)) = self.last.remove(&(node, client, place)) {
             self.ages.remove(&age);
+        }
+        if self.is_empty() {
+            *self = Self { newest: self.newest, newest_then: self.newest_then, ..Self::default() };
         }
     }
 
@@ -226,5 +261,17 @@ mod tests {
         copy.replace_at(&[at(8), at(9)], &served.at(&[at(8), at(9)]));
         assert!(copy.has(token(1, 10)) && !copy.has(token(7, 71)));
         assert_eq!(copy.within(HashRange::ALL).len(), 3);
+    }
+
+    #[test]
+    fn what_is_over_is_forgotten() {
+        let mut served = Served::default();
+        (1..=3).for_each(|number| served.note(HashPosition::new(number), token(1, number)));
+        served.forget_over(|token| token.number < 3);
+        assert_eq!(Vec::from_iter(served.tokens()), [token(1, 3)]);
+        assert!(
+            token(1, 1).series() == token(1, 3).series()
+                && token(1, 1).series() != token(1, 1 << 32).series()
+        );
     }
 }

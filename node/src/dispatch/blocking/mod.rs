@@ -20,7 +20,6 @@ use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
-use rand::Rng;
 
 use super::assemble::{DOWN, UNKNOWN};
 use super::batch::Batch;
@@ -215,7 +214,7 @@ pub(super) async fn run(
         request: request.freeze(),
         slots: slots.unwrap_or_default(),
         until: wait.map(|wait| node.clock().now() + wait),
-        token: Token { node: node.id().0, client: asker.client.id, number: random().next_u64() },
+        token: Token { node: node.id().0, client: asker.client.id, number: asker.session.next_wait() },
         is_resumed: false,
         written: Vec::new(),
     };

@@ -3,6 +3,8 @@
 //! For: forgetting what no node can ask for any more, and a bound on all of it together.
 //! Not here: the services themselves (`store::served`).
 //!
+//! A client waits in one command at a time, so nobody asks for any but its last. For that one:
+//!
 //! | of a node that | can ask for a service |
 //! |---|---|
 //! | is up, in the same run, since before the service grew old | no: it asks as soon as its connection breaks, which it notices within half a minute |
@@ -18,19 +20,20 @@ use korum_protocol::map::PartitionId;
 
 use crate::env::Tick;
 use crate::node::Node;
+use crate::store::served::Served;
 
 /// Distance of two looks at how many services there are.
-const LOOK: Duration = Duration::from_secs(10);
+const LOOK: Duration = Duration::from_secs(1);
 /// After this time a service is old: far more than a connection that is dead can go unnoticed.
 const OLD: Duration = Duration::from_mins(5);
-/// Services of all partitions of a node: some 50 MiB. So many are there only while connections to nodes whose clients
-/// are gone break all the time; then the oldest are forgotten first.
+/// Services of all partitions of a node: some 50 MiB. So many are there only when as many clients have waited within
+/// minutes; then the oldest are forgotten first.
 const SERVICES_MAX: usize = 1 << 18;
 
 /// Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
     let mut runs = Runs::default();
-    let mut aged = node.clock().now();
+    let (mut aged, mut left) = (node.clock().now(), 0);
     loop {
         tokio::time::sleep(LOOK).await;
         let now = node.clock().now();
@@ -42,19 +45,50 @@ pub async fn run(node: Arc<Node>) {
             aged = now;
         }
         let mut count = 0;
-        for id in 0..node.store().len() {
-            // What a slow command holds is looked at another time.
-            let Some(mut partition) = node.store().try_lock(id as PartitionId) else { continue };
-            let served = &mut partition.keyspace.served;
-            if is_time && !served.is_empty() {
+        visit(&node, |served| {
+            if is_time {
                 served.forget_old(|id| runs.cannot_ask(NodeId(id), now));
             }
             count += served.len();
-        }
-        if count > SERVICES_MAX {
-            tracing::warn!(count, "too many served commands are remembered; the oldest are forgotten");
+        })
+        .await;
+        // Only when they have doubled, so that a look at each costs little beside serving it.
+        left = if count > SERVICES_MAX.min(2 * left) { forget_over(&node).await } else { left.min(count) };
+        if left > SERVICES_MAX {
+            tracing::warn!(count = left, "too many served commands are remembered; the oldest are forgotten");
             node.store().change_each(|_, partition| partition.keyspace.served.forget_half());
         }
+    }
+}
+
+/// Forgets all but the last command of each client; how many services are left, without those that came meanwhile.
+async fn forget_over(node: &Node) -> usize {
+    let (mut last, mut left) = (HashMap::new(), 0);
+    visit(node, |served| {
+        for token in served.tokens() {
+            let number = last.entry(token.series()).or_insert(token.number);
+            *number = token.number.max(*number);
+        }
+    })
+    .await;
+    visit(node, |served| {
+        served.forget_over(|token| last.get(&token.series()).is_some_and(|&last| token.number < last));
+        left += served.tokens().filter(|token| last.get(&token.series()) == Some(&token.number)).count();
+    })
+    .await;
+    left
+}
+
+/// Visits the partitions that know of services. What a slow command holds is looked at another time.
+async fn visit(node: &Node, mut look: impl FnMut(&mut Served)) {
+    for id in 0..node.store().len() {
+        match node.store().try_lock(id as PartitionId) {
+            Some(mut partition) if !partition.keyspace.served.is_empty() => {
+                look(&mut partition.keyspace.served)
+            }
+            _ => continue,
+        }
+        tokio::task::yield_now().await;
     }
 }
 

@@ -21,7 +21,7 @@ use korum_protocol::resp::ProtocolVersion;
 use super::clients::{Client, Flag};
 use super::outbox::{Frame, Limits};
 use crate::env::Tick;
-use table::{Ids, Table};
+use table::{Bounds, Ids, Table};
 
 /// Where the messages of a client that speaks RESP2 go: to another client that listens there.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
@@ -159,15 +159,15 @@ impl Tracker {
         redirect.upgrade().map(|target| target.id)
     }
 
-    /// A client is about to read keys that it may keep. With `is_sure` they are remembered, in a table of at most
-    /// `keys_max`; without, or if it `hears_all` anyway and nobody is sure, it is told behind the reply.
+    /// A client is about to read keys that it may keep. With `is_sure` they are remembered, in a table of these
+    /// `bounds`; without, or if it `hears_all` anyway and nobody is sure, it is told behind the reply.
     pub fn reads<'k>(
         &self,
         client: &Client,
         keys: impl Iterator<Item = &'k [u8]>,
         is_sure: bool,
         hears_all: bool,
-        keys_max: usize,
+        bounds: Bounds,
         terms: &Terms,
     ) {
         let mut state = self.state();
@@ -182,10 +182,7 @@ impl Tracker {
                 (false, _) => tell(clients, &Ids::from_slice(&[client.id]), Some(key), terms),
             }
         }
-        while keys_max > 0
-            && table.len() > keys_max
-            && let Some((key, ids)) = table.forget_one()
-        {
+        while let Some((key, ids)) = table.forget_beyond(bounds) {
             tell(clients, &ids, Some(&key), terms);
         }
     }

@@ -13,10 +13,24 @@ use crate::store::members::Members;
 /// Clients, by their ids.
 pub type Ids = SmallVec<[u64; 2]>;
 
+/// What a key takes beside its name, about, bytes.
+const KEY_BYTES: usize = size_of::<(Bytes, Ids)>() + 32;
+
+/// What a table may hold.
+#[derive(Clone, Copy)]
+pub struct Bounds {
+    /// Keys; 0 sets no limit.
+    pub keys: usize,
+    /// Bytes.
+    pub bytes: usize,
+}
+
 /// What clients may have cached.
 #[derive(Default, Debug)]
 pub struct Table {
     keys: Members<(Bytes, Ids)>,
+    /// What they take.
+    bytes: usize,
     /// The key that is forgotten next, about in the order in which they came.
     next: usize,
     prefixes: BTreeMap<Bytes, BTreeSet<u64>>,
@@ -26,12 +40,20 @@ impl Table {
     /// A client is about to read a key.
     pub fn remember(&mut self, key: &[u8], id: u64) {
         match self.keys.find(key).and_then(|index| self.keys.get_mut(index)) {
-            Some((_, ids)) if ids.contains(&id) => {}
+            Some((_, ids)) if ids.contains(&id) => return,
             Some((_, ids)) => ids.push(id),
             None => {
                 self.keys.push((Bytes::copy_from_slice(key), Ids::from_slice(&[id])));
+                self.bytes += KEY_BYTES + key.len();
             }
         }
+        self.bytes += size_of_val(&id);
+    }
+
+    fn remove(&mut self, index: usize) -> Option<(Bytes, Ids)> {
+        let (key, ids) = self.keys.swap_remove(index)?;
+        self.bytes -= KEY_BYTES + key.len() + size_of_val(&ids[..]);
+        Some((key, ids))
     }
 
     /// A client wants to be told of all keys with a prefix.
@@ -41,7 +63,7 @@ impl Table {
 
     /// The key has changed: whom to tell. Those who have read it have to read it again to be told once more.
     pub fn changed(&mut self, key: &[u8]) -> Ids {
-        let found = self.keys.find(key).and_then(|index| self.keys.swap_remove(index));
+        let found = self.keys.find(key).and_then(|index| self.remove(index));
         let mut ids = found.map(|(_, ids)| ids).unwrap_or_default();
         for (prefix, wanting) in &self.prefixes {
             if key.starts_with(prefix) {
@@ -51,16 +73,19 @@ impl Table {
         ids
     }
 
-    /// Forgets some key; which, and who has to be told so. `None` if there is none.
-    pub fn forget_one(&mut self) -> Option<(Bytes, Ids)> {
+    /// Forgets some key if there are too many; which, and who has to be told so.
+    pub fn forget_beyond(&mut self, bounds: Bounds) -> Option<(Bytes, Ids)> {
+        if self.bytes <= bounds.bytes && (bounds.keys == 0 || self.keys.len() <= bounds.keys) {
+            return None;
+        }
         let index = self.next % self.keys.len().max(1);
         self.next = index + 1;
-        self.keys.swap_remove(index)
+        self.remove(index)
     }
 
     /// Forgets all keys; prefixes stay.
     pub fn forget_all(&mut self) {
-        self.keys = Members::default();
+        (self.keys, self.bytes) = (Members::default(), 0);
     }
 
     /// A client wants to be told of nothing any more. Keys that it has read go when they change.
@@ -130,8 +155,10 @@ mod tests {
     fn what_is_forgotten_is_told_of() {
         let mut table = Table::default();
         table.remember(b"a", 1);
-        assert_eq!(table.forget_one(), Some((Bytes::from_static(b"a"), Ids::from_slice(&[1]))));
-        assert_eq!(table.forget_one(), None);
+        assert_eq!(table.forget_beyond(Bounds { keys: 1, bytes: 1000 }), None);
+        let none = Bounds { keys: 0, bytes: 0 };
+        assert_eq!(table.forget_beyond(none), Some((Bytes::from_static(b"a"), Ids::from_slice(&[1]))));
+        assert_eq!((table.forget_beyond(none), table.bytes), (None, 0));
         table.remember(b"a", 1);
         table.forget_all();
         assert_eq!(table.len(), 0);

@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::store::allocator::fitting;
 use crate::store::members::Members;
+use crate::store::tree;
 
 /// The deadlines of those fields that have one, Unix ms.
 #[derive(Clone, Debug, Default)]
@@ -92,9 +94,13 @@ impl Deadlines {
     /// An estimate of what they hold on the heap, themselves included, bytes.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        // A field's own allocation, and its place in the tree.
-        const EACH: usize = 16 + 24 * 3 / 2;
-        size_of::<Self>() + self.names + self.by_field.len() * EACH + self.by_field.heap_bytes()
+        // A field's own allocation has two counters, and is rounded up.
+        const EACH: usize = 16 + 8;
+        let names = self.names + self.len() * EACH;
+        fitting(size_of::<Self>())
+            + names
+            + tree::bytes::<(u64, Arc<[u8]>), ()>(self.len())
+            + self.by_field.heap_bytes()
     }
 }
 

@@ -3,6 +3,7 @@
 //! For: changes that a primary decided, with explicit ids and absolute times; every copy does them in the same way.
 //! Not here: deciding (`command::stream`).
 
+use crate::store::allocator::fitting;
 use std::sync::Arc;
 
 use super::block::Block;
@@ -93,7 +94,7 @@ pub enum StreamChange<'a> {
 
 /// What a group takes, with its name, bytes.
 pub(super) fn group_bytes(name: &[u8], group: &Group) -> usize {
-    size_of::<(Box<[u8]>, Group)>() * 7 / 4 + name.len() + group.heap_bytes()
+    fitting(size_of::<Group>()) + fitting(name.len()) + group.heap_bytes()
 }
 
 impl Stream {
@@ -207,7 +208,7 @@ impl Stream {
         let bytes = group_bytes(name, &group);
         let is_new = !self.groups.contains_key(name);
         if is_new {
-            self.groups.insert(name.into(), group);
+            self.groups.insert(name.into(), Box::new(group));
             self.group_bytes += bytes;
         }
         is_new

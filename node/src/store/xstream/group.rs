@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::id::StreamId;
+use crate::store::allocator::fitting;
+use crate::store::tree;
 
 /// A group. Its pending entries are those of its consumers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -17,8 +19,8 @@ pub struct Group {
     pub entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
     consumers: BTreeMap<Arc<[u8]>, Consumer>,
-    /// Bytes of the consumers' names.
-    names: usize,
+    /// Bytes of what the consumers hold, with their names.
+    consumer_bytes: usize,
 }
 
 /// An entry that was given to a consumer.
@@ -53,12 +55,16 @@ pub enum Deliveries {
     Same,
 }
 
-/// About what a tree takes for each of its items beside them: nodes are seldom full.
-const fn in_tree(bytes: usize) -> usize {
-    bytes * 7 / 4
+/// What a consumer's name takes, bytes: an `Arc` has two counters in front of it.
+fn name_bytes(name: &[u8]) -> usize {
+    fitting(size_of::<[usize; 2]>() + name.len())
 }
 
 impl Consumer {
+    fn heap_bytes(&self) -> usize {
+        tree::bytes::<StreamId, ()>(self.pending.len())
+    }
+
     /// The entries that were given to it, in order.
     pub fn pending(&self) -> impl ExactSizeIterator<Item = StreamId> {
         self.pending.iter().copied()
@@ -109,7 +115,7 @@ impl Group {
         if !self.consumers.contains_key(name) {
             let consumer = Consumer { seen_ms: now_ms, active_ms: None, pending: BTreeSet::new() };
             self.consumers.insert(name.into(), consumer);
-            self.names += name.len();
+            self.consumer_bytes += name_bytes(name);
         }
         if let Some(consumer) = self.consumers.get_mut(name) {
             consumer.seen_ms = now_ms;
@@ -122,8 +128,9 @@ impl Group {
     /// Deletes a consumer with what is pending at it.
     pub(super) fn delete_consumer(&mut self, name: &[u8]) {
         if let Some(consumer) = self.consumers.remove(name) {
-            self.names -= name.len();
+            self.consumer_bytes -= name_bytes(name) + consumer.heap_bytes();
             consumer.pending.iter().for_each(|id| drop(self.pending.remove(id)));
+            self.free_empty_trees();
         }
     }
 
@@ -138,21 +145,36 @@ impl Group {
             (Deliveries::Same, Some((count, _))) => *count,
             (Deliveries::More | Deliveries::Same, None) => 1,
         };
-        if let Some(old) = before.and_then(|(_, old)| self.consumers.get_mut(&old)) {
-            old.pending.remove(&id);
+        if let Some((_, old)) = before {
+            self.change_pending_at(&old, |pending| pending.remove(&id));
         }
-        if let Some(consumer) = self.consumers.get_mut(&name) {
-            consumer.pending.insert(id);
-            self.pending.insert(id, Pending { consumer: name, delivered_ms: time_ms, count });
-        }
+        self.change_pending_at(&name, |pending| pending.insert(id));
+        self.pending.insert(id, Pending { consumer: name, delivered_ms: time_ms, count });
     }
 
     /// An entry is not pending any more.
     pub(super) fn acknowledge(&mut self, id: StreamId) {
-        if let Some(pending) = self.pending.remove(&id)
-            && let Some(consumer) = self.consumers.get_mut(&pending.consumer)
-        {
-            consumer.pending.remove(&id);
+        if let Some(Pending { consumer, .. }) = self.pending.remove(&id) {
+            self.change_pending_at(&consumer, |pending| pending.remove(&id));
+            self.free_empty_trees();
+        }
+    }
+
+    fn change_pending_at(&mut self, name: &[u8], change: impl FnOnce(&mut BTreeSet<StreamId>) -> bool) {
+        let Some(consumer) = self.consumers.get_mut(name) else { return };
+        self.consumer_bytes -= consumer.heap_bytes();
+        if change(&mut consumer.pending) && consumer.pending.is_empty() {
+            consumer.pending = BTreeSet::new();
+        }
+        self.consumer_bytes += consumer.heap_bytes();
+    }
+
+    fn free_empty_trees(&mut self) {
+        if self.pending.is_empty() {
+            self.pending = BTreeMap::new();
+        }
+        if self.consumers.is_empty() {
+            self.consumers = BTreeMap::new();
         }
     }
 
@@ -170,10 +192,9 @@ impl Group {
 
     /// What it holds on the heap, bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        let pending = size_of::<(StreamId, Pending)>() + size_of::<StreamId>();
-        // An `Arc` has two counters in front of the name.
-        let consumer = size_of::<(Arc<[u8]>, Consumer)>() + 16;
-        in_tree(self.pending.len() * pending + self.consumers.len() * consumer) + self.names
+        tree::bytes::<StreamId, Pending>(self.pending.len())
+            + tree::bytes::<Arc<[u8]>, Consumer>(self.consumers.len())
+            + self.consumer_bytes
     }
 
     /// Derives every relation again.
@@ -185,6 +206,7 @@ impl Group {
             at_consumers += consumer.pending.len();
         }
         assert_eq!(at_consumers, self.pending.len(), "each pending entry is at its consumer");
-        assert_eq!(self.names, self.consumers.keys().map(|name| name.len()).sum::<usize>());
+        let each = self.consumers.iter().map(|(name, consumer)| name_bytes(name) + consumer.heap_bytes());
+        assert_eq!(self.consumer_bytes, each.sum::<usize>());
     }
 }

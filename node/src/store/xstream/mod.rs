@@ -6,8 +6,10 @@
 //! Next: `block` holds entries, `group` what was given to whom; `change` is the only way to change a stream, `trim`
 //! says what is too old, `parts` takes a stream apart for its way to another node.
 
+use super::allocator::fitting;
 use super::collection::Collection;
 use super::gather::{Mover, Pieces};
+use super::tree;
 use super::value::ValueRef;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +41,7 @@ pub struct Stream {
     last_id: StreamId,
     max_deleted: StreamId,
     entries_added: u64,
-    groups: BTreeMap<Box<[u8]>, Group>,
+    groups: BTreeMap<Box<[u8]>, Box<Group>>,
     /// Bytes of all blocks.
     block_bytes: usize,
     /// Bytes of all groups with their names.
@@ -208,12 +210,12 @@ impl Stream {
     /// The group of this name.
     #[must_use]
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.groups.get(name)
+        self.groups.get(name).map(Box::as_ref)
     }
 
     /// All groups, in the order of their names.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = (&[u8], &Group)> {
-        self.groups.iter().map(|(name, group)| (&name[..], group))
+        self.groups.iter().map(|(name, group)| (&name[..], &**group))
     }
 
     /// Whether entries behind `id` may have been deleted by their ids.
@@ -249,9 +251,10 @@ impl Stream {
     /// What it holds on the heap, itself included, bytes.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        let blocks =
-            self.blocks.len() * (size_of::<(StreamId, usize)>() * 7 / 4 + size_of::<(Block, [usize; 2])>());
-        size_of::<Self>() + blocks + self.block_bytes + self.group_bytes
+        let trees = tree::bytes::<StreamId, Arc<Block>>(self.blocks.len())
+            + tree::bytes::<Box<[u8]>, Box<Group>>(self.groups.len());
+        let blocks = self.blocks.len() * fitting(size_of::<(Block, [usize; 2])>());
+        fitting(size_of::<Self>()) + trees + blocks + self.block_bytes + self.group_bytes
     }
 
     /// What `OBJECT ENCODING` answers.
@@ -271,6 +274,6 @@ impl Stream {
         assert_eq!(self.block_bytes, self.blocks.values().map(|block| block.bytes()).sum::<usize>());
         let groups = self.groups.iter().map(|(name, group)| change::group_bytes(name, group));
         assert_eq!(self.group_bytes, groups.sum::<usize>());
-        self.groups.values().for_each(Group::check);
+        self.groups.values().for_each(|group| group.check());
     }
 }

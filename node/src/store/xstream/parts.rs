@@ -85,7 +85,7 @@ impl Stream {
         self.len += more.len;
         self.block_bytes += more.block_bytes;
         self.blocks.extend(more.blocks);
-        more.groups.into_iter().all(|(name, group)| self.add_group(&name, group))
+        more.groups.into_iter().all(|(name, group)| self.add_group(&name, *group))
     }
 
     /// The stream of these parts, if they are one.
