@@ -20,7 +20,6 @@ use super::ask::exchange;
 use super::liveness::Why;
 use super::shared::{Shared, lock, peer_address};
 use super::{canvass, meet, reform};
-use crate::env::Tick;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
 
@@ -371,25 +370,15 @@ async fn is_there(shared: &Shared, node: NodeId, address: &str) -> bool {
 /// Takes no proposals for a while, and returns when those that it has taken are answered: for a leader that is about to go.
 /// Whoever lost an answer could not tell whether a change was their own.
 pub(super) async fn retire(shared: &Shared) {
-    if let Ok(mut from) = timeout(LAST_ANSWERS, shared.takes_proposals_from.write()).await {
-        *from = shared.clock.now() + RETIRED;
-    }
-}
-
-/// Takes proposals again at once: a leader that cannot go may need one for it.
-pub(super) fn resume(shared: &Shared) {
-    // While it takes some, they hold the lock.
-    if let Ok(mut from) = shared.takes_proposals_from.try_write() {
-        *from = Tick::default();
-    }
+    lock(&shared.leading).retired_until = shared.clock.now() + RETIRED;
+    let _ = timeout(LAST_ANSWERS, shared.answering.write()).await;
 }
 
 async fn agree(shared: &Shared, change: MapChange) -> ControlReply {
-    let Some(_taken) =
-        shared.takes_proposals_from.try_read().ok().filter(|from| **from <= shared.clock.now())
-    else {
+    let _answering = shared.answering.read().await;
+    if shared.clock.now() < lock(&shared.leading).retired_until {
         return ControlReply::NotLeader(LeaderHint { leader: None, address: None });
-    };
+    }
     match shared.consensus.propose(change).await {
         Ok(epoch) => ControlReply::Proposed { epoch },
         Err(error) => failed(shared, error),

@@ -13,11 +13,12 @@ use korum_protocol::map::apply::SETTING_VERSION;
 use korum_protocol::map::{LossPolicy, MapChange, NodeRecord, View};
 use tokio::time::{sleep, timeout};
 
-use super::control;
 use super::lease::Timing;
 use super::liveness::{Decision, Why};
 use super::membership::{Situation, Step, next_step};
 use super::shared::{Shared, lock, peer_address};
+use super::{Standing, control};
+use crate::env::Tick;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
 
@@ -204,7 +205,10 @@ async fn take(shared: Arc<Shared>, step: Step, view: Arc<View>) {
     let result = timeout(STEP, work).await.unwrap_or(Err(ProposeError::Unknown("it took too long".into())));
     if let Err(error) = result {
         tracing::warn!(?step, %error, "a step of membership did not succeed");
-        control::resume(&shared);
+        if *shared.standing.borrow() != Standing::Left {
+            // A leader that cannot go may need a proposal for it.
+            lock(&shared.leading).retired_until = Tick::default();
+        }
         sleep(STEP_PAUSE).await;
     }
     lock(&shared.leading).stepping = false;

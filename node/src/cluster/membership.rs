@@ -203,7 +203,7 @@ fn most_apart(map: &ClusterMap, chosen: &BTreeSet<NodeId>, candidates: &BTreeSet
 }
 
 /// The voter to do without: one that does not vote yet, else one that leaves, is down, or is of the fullest zone;
-/// never the leader.
+/// the leader only if it leaves, and all others are up and stay.
 fn least_needed(
     map: &ClusterMap,
     chosen: &BTreeSet<NodeId>,
@@ -212,7 +212,10 @@ fn least_needed(
 ) -> Option<NodeId> {
     let crowd = crowds(map, chosen);
     let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(NodeRecord::is_up);
-    chosen.iter().copied().filter(|node| *node != me).max_by_key(|node| {
+    let may_go = chosen
+        .iter()
+        .all(|node| if *node == me { !belongs(map, node) } else { belongs(map, node) && is_up(node) });
+    chosen.iter().copied().filter(|node| *node != me || may_go).max_by_key(|node| {
         let crowd = crowd.get(zone(map, *node)).copied().unwrap_or(0);
         (!present.contains(node), !belongs(map, node), !is_up(node), crowd, *node)
     })

@@ -57,8 +57,8 @@ pub(super) struct Shared {
     pub known_epoch: AtomicU64,
     /// What this node knows as leader.
     pub leading: Mutex<Leading>,
-    /// From when on it takes proposals, if it leads. Each one holds this until it is answered.
-    pub takes_proposals_from: RwLock<Tick>,
+    /// Each proposal that this node takes holds it until it is answered.
+    pub answering: RwLock<()>,
     /// What this node has seen of others.
     pub evidence: Mutex<EvidenceLog>,
     /// Whom another node named as the leader, when Raft does not know.
@@ -111,6 +111,8 @@ pub(super) struct Leading {
     pub proposing: BTreeSet<(NodeId, Incarnation)>,
     /// A step of membership is under way.
     pub stepping: bool,
+    /// Until then it takes no proposals: it is about to go.
+    pub retired_until: Tick,
 }
 
 /// Locks; a thread that panicked with the lock left plain data behind.

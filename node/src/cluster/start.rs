@@ -231,7 +231,7 @@ async fn build(
         look: Notify::new(),
         confirm: Notify::new(),
         events,
-        takes_proposals_from: Default::default(),
+        answering: Default::default(),
     });
     lock(&shared.leading).watch.was_stopped = shared.legacy.is_some();
     tokio::spawn(

@@ -160,7 +160,11 @@ impl Session {
 
     /// Back to a fresh connection, as `RESET` does.
     pub fn reset(&mut self, gate: &Gate) {
-        *self = Self { with_tls: self.with_tls, ..Self::new(self.id, self.port, gate) };
+        *self = Self {
+            with_tls: self.with_tls,
+            last_wait: self.last_wait,
+            ..Self::new(self.id, self.port, gate)
+        };
     }
 
     /// Who it is.

@@ -124,6 +124,15 @@ fn a_leader_that_leaves_gives_its_vote_up_before_any_that_stays() {
 }
 
 #[test]
+fn of_two_voters_the_one_that_stays_votes_on_if_it_is_up() {
+    let mut map = map_of(2);
+    record_of(&mut map, 1).membership = Membership::Leaving;
+    assert_eq!(voters_after(&map, &[1, 2]), Some(set([2])));
+    record_of(&mut map, 2).liveness = Liveness::Down { excluded: false };
+    assert_eq!(voters_after(&map, &[1, 2]), Some(set([1])));
+}
+
+#[test]
 fn forgotten_voters_go_before_living_ones_so_that_every_step_has_a_quorum() {
     let mut map = map_of(3);
     map.nodes.remove(&NodeId(3));

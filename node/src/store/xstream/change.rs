@@ -3,7 +3,6 @@
 //! For: changes that a primary decided, with explicit ids and absolute times; every copy does them in the same way.
 //! Not here: deciding (`command::stream`).
 
-use crate::store::allocator::fitting;
 use std::sync::Arc;
 
 use super::block::Block;
@@ -11,6 +10,7 @@ use super::fields::Fields;
 use super::group::{Deliveries, Group};
 use super::id::{Ids, StreamId};
 use super::{Stream, Trimmed};
+use crate::store::allocator::fitting;
 
 /// What happens to a stream. A change of what is not there does nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
