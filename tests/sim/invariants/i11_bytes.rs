@@ -1,9 +1,12 @@
 //! I11: what a replica applies is decided by its primary: copies at the same position have the same bytes.
+//!
+//! They know of the same services too, but for those whose client has gone on: each copy forgets these in its own time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use korum_node::replication::effect::Effect;
+use korum_node::store::served::Token;
 use korum_node::store::{HashPosition, HashRange, Partition};
 use korum_protocol::id::Position;
 use korum_protocol::map::PartitionId;
@@ -17,10 +20,14 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Looks after which a copy is read again although it stands where it stood.
 const UNMOVED_LOOKS: u64 = 20;
 
+type Services = HashSet<(HashPosition, Token)>;
+
 /// What was seen at each position so far.
 #[derive(Default)]
 pub struct Contents {
-    known: BTreeMap<(u64, PartitionId, Position), u64>,
+    known: BTreeMap<(u64, PartitionId, Position), (u64, Services)>,
+    /// The number of the last command of each client that any copy has known of.
+    last: BTreeMap<(u64, u64, u32), u64>,
     looks: u64,
     /// Where each copy (by node and process) stood at the last look.
     stood: BTreeMap<(usize, u32, PartitionId), Position>,
@@ -29,6 +36,7 @@ pub struct Contents {
 impl Contents {
     pub fn check(&mut self, world: &World) -> Result<(), String> {
         self.looks += 1;
+        self.note_last(world);
         for (number, member, node) in world.nodes() {
             let cluster = node.view().map.cluster_id.0;
             for partition in 0..node.store().len() as PartitionId {
@@ -39,9 +47,20 @@ impl Contents {
                 if stands && !self.looks.is_multiple_of(UNMOVED_LOOKS) {
                     continue;
                 }
-                let sum = sum(&mut locked);
-                let known = *self.known.entry((cluster, partition, position)).or_insert(sum);
-                if known != sum {
+                let (sum, services) = (sum(&mut locked), services(&locked));
+                let (known, known_services) = self
+                    .known
+                    .entry((cluster, partition, position))
+                    .or_insert_with(|| (sum, services.clone()));
+                let differing = services.symmetric_difference(known_services).map(|(_, token)| token);
+                let needed = differing.filter(|token| token.number >= self.last[&token.series()]);
+                if let Some(token) = needed.min_by_key(|token| token.number) {
+                    return Err(format!(
+                        "I11: {} differs in the service {token:?} of partition {partition} at {position:?} from what was seen there",
+                        member.host.name
+                    ));
+                }
+                if *known != sum {
                     let entries = entries(&mut locked);
                     drop(locked);
                     return Err(format!(
@@ -54,6 +73,21 @@ impl Contents {
         }
         Ok(())
     }
+
+    fn note_last(&mut self, world: &World) {
+        for (_, _, node) in world.nodes() {
+            node.store().for_each(|_, partition| {
+                for token in partition.keyspace.served.tokens() {
+                    let last = self.last.entry(token.series()).or_default();
+                    *last = token.number.max(*last);
+                }
+            });
+        }
+    }
+}
+
+fn services(partition: &Partition) -> Services {
+    partition.keyspace.served.within(HashRange::ALL).iter().map(|it| (it.place, it.token)).collect()
 }
 
 /// What differs from a copy that stands there now, for people; nothing if they all have gone on.
@@ -98,15 +132,9 @@ fn entries(partition: &mut Partition) -> Vec<Vec<u8>> {
     entries
 }
 
-/// A number that stands for a partition's content.
-pub fn sum(partition: &mut Partition) -> u64 {
-    let entries = entries(partition);
-    let services = partition.keyspace.served.within(HashRange::ALL).into_iter();
-    let mut services: Vec<_> = services
-        .map(|service| (service.place, service.token.node, service.token.client, service.token.number))
-        .collect();
-    services.sort_unstable();
-    BuildHasherDefault::<DefaultHasher>::default().hash_one((entries, services))
+/// A number that stands for a partition's entries.
+fn sum(partition: &mut Partition) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(entries(partition))
 }
 
 /// All holders of every partition have the same bytes; the message says which do not.
