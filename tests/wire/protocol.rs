@@ -145,9 +145,7 @@ fn a_row_of_reads_and_writes_is_answered_as_each_alone() {
 
 /// How many commands have run in rows; 0 on a server of another kind.
 fn in_rows(server: &Server) -> u64 {
-    let info = server.connect().call("INFO korum").expect("INFO").text();
-    let count = info.lines().find_map(|line| line.strip_prefix("commands_in_rows:"));
-    count.map_or(0, |count| count.parse().expect("a number"))
+    server.pid().map_or(0, |_| server.connect().figure("commands_in_rows"))
 }
 
 #[test]

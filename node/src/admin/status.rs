@@ -100,7 +100,7 @@ pub fn is_moving(view: &View, row: &Row) -> bool {
         // Nobody could send it.
         return false;
     }
-    let is_coming = missing(row).any(|node| view.map.nodes.get(node).is_some_and(NodeRecord::is_up));
+    let is_coming = missing(row).any(|node| view.map.is_up(*node));
     let has_surplus = row.holders.iter().any(|node| !row.replica_set.contains(node));
     is_coming || has_surplus && missing(row).next().is_none()
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use korum_protocol::id::NodeId;
-use korum_protocol::map::{NodeRecord, View};
+use korum_protocol::map::View;
 
 use super::status::short_id;
 
@@ -38,7 +38,7 @@ pub enum Risk {
 /// the one in force.
 #[must_use]
 pub fn risks(view: &View, voters: &BTreeSet<NodeId>, nodes: &[NodeId], is_leased: bool) -> Vec<Risk> {
-    let is_up = |id: &NodeId| view.map.nodes.get(id).is_some_and(NodeRecord::is_up);
+    let is_up = |id: &NodeId| view.map.is_up(*id);
     let stays = |id: &NodeId| is_up(id) && !nodes.contains(id);
     let mut risks = Vec::new();
     if !is_leased {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::apply::SETTING_VERSION;
-use korum_protocol::map::{LossPolicy, MapChange, NodeRecord, View};
+use korum_protocol::map::{LossPolicy, MapChange, View};
 use tokio::time::{sleep, timeout};
 
 use super::lease::Timing;
@@ -163,7 +163,7 @@ fn lead(shared: &Arc<Shared>) {
 /// Does the node hold what no other living one does?
 fn has_only_copies(view: &View, node: NodeId) -> bool {
     let is_away =
-        |other: &NodeId| *other == node || !view.map.nodes.get(other).is_some_and(NodeRecord::is_up);
+        |other: &NodeId| *other == node || !view.map.is_up(*other);
     view.table.rows.iter().any(|row| row.holders.contains(&node) && row.holders.iter().all(is_away))
 }
 

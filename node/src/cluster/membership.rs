@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
-use korum_protocol::map::{ClusterMap, Liveness, Membership, NodeRecord};
+use korum_protocol::map::{ClusterMap, Liveness, Membership};
 
 use korum_raft::Voters;
 
@@ -119,7 +119,7 @@ pub fn next_step(situation: &Situation<'_>) -> Option<Step> {
 /// living nodes, also a moment later: a leader that leaves may be about to stop, so it goes before the others that do.
 fn one_less(situation: &Situation<'_>, goal: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let Situation { me, map, raft, .. } = situation;
-    let lives = |node: &NodeId| node == me || map.nodes.get(node).is_some_and(NodeRecord::is_up);
+    let lives = |node: &NodeId| node == me || map.is_up(*node);
     let first = raft
         .voters
         .difference(&goal)
@@ -135,9 +135,8 @@ fn one_less(situation: &Situation<'_>, goal: BTreeSet<NodeId>) -> BTreeSet<NodeI
 fn choose_voters(situation: &Situation<'_>) -> BTreeSet<NodeId> {
     let Situation { me, map, raft, .. } = situation;
     let belongs = |node: &NodeId| belongs(map, node);
-    let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(NodeRecord::is_up);
     let is_lost =
-        |node: &NodeId| !is_up(node) && (situation.down_for)(*node) >= situation.voter_replace_after;
+        |node: &NodeId| !map.is_up(*node) && (situation.down_for)(*node) >= situation.voter_replace_after;
     let is_excluded = |node: &NodeId| {
         map.nodes.get(node).is_some_and(|record| record.liveness == Liveness::Down { excluded: true })
     };
@@ -157,7 +156,7 @@ fn choose_voters(situation: &Situation<'_>) -> BTreeSet<NodeId> {
         .iter()
         .filter(|(node, record)| {
             belongs(node)
-                && is_up(node)
+                && map.is_up(**node)
                 && !chosen.contains(node)
                 && (situation.heard)(**node, record.incarnation)
         })
@@ -211,13 +210,12 @@ fn least_needed(
     me: NodeId,
 ) -> Option<NodeId> {
     let crowd = crowds(map, chosen);
-    let is_up = |node: &NodeId| map.nodes.get(node).is_some_and(NodeRecord::is_up);
     let may_go = chosen
         .iter()
-        .all(|node| if *node == me { !belongs(map, node) } else { belongs(map, node) && is_up(node) });
+        .all(|node| if *node == me { !belongs(map, node) } else { belongs(map, node) && map.is_up(*node) });
     chosen.iter().copied().filter(|node| *node != me || may_go).max_by_key(|node| {
         let crowd = crowd.get(zone(map, *node)).copied().unwrap_or(0);
-        (!present.contains(node), !belongs(map, node), !is_up(node), crowd, *node)
+        (!present.contains(node), !belongs(map, node), !map.is_up(*node), crowd, *node)
     })
 }
 

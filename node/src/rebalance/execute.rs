@@ -292,7 +292,7 @@ impl Rebalancer {
         let timeout = self.node.config().cluster.replica_timeout;
         let lease = self.node.config().timing.lease;
         let mut stalled = Vec::new();
-        self.silences.keep(|id| view.map.nodes.get(&id).is_some_and(NodeRecord::is_up));
+        self.silences.keep(|id| view.map.is_up(id));
         let is_peer = |(id, record): &(&NodeId, &NodeRecord)| **id != self.node.id() && record.is_up();
         for (&id, record) in view.map.nodes.iter().filter(is_peer) {
             let link = self.node.links().link(id, record.incarnation);

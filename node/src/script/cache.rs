@@ -5,7 +5,7 @@
 //! functions there are (`functions`).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -76,7 +76,6 @@ pub fn parse_hex(text: &[u8]) -> Option<Digest> {
 /// What a node knows of scripts. Shared by all threads; the lock is held for a lookup.
 pub struct Scripts {
     kept: Mutex<Kept>,
-    room_bytes: AtomicUsize,
     time_limit_ms: AtomicU64,
     /// Scripts, and functions, that run now.
     running: [AtomicU64; 2],
@@ -115,19 +114,24 @@ pub struct RunningFunction {
     pub since: Tick,
 }
 
-#[derive(Default)]
 struct Kept {
     sources: HashMap<Digest, Bytes>,
     /// In the order in which they came.
     order: VecDeque<Digest>,
     bytes: usize,
+    /// About how many they may take.
+    room_bytes: usize,
 }
 
 impl Kept {
-    /// Forgets the oldest, but never the last.
-    fn shrink_to(&mut self, bytes: usize) {
+    fn within(room_bytes: usize) -> Self {
+        Self { sources: HashMap::new(), order: VecDeque::new(), bytes: 0, room_bytes }
+    }
+
+    /// Forgets the oldest for which there is no room, but never the last.
+    fn shrink(&mut self) {
         while self.order.len() > 1
-            && (self.bytes + self.order.len() * BESIDE_BYTES > bytes || self.order.len() > KEPT_MAX)
+            && (self.bytes + self.order.len() * BESIDE_BYTES > self.room_bytes || self.order.len() > KEPT_MAX)
         {
             let source = self.order.pop_front().and_then(|oldest| self.sources.remove(&oldest));
             self.bytes -= source.map_or(0, |source| source.len());
@@ -138,8 +142,7 @@ impl Kept {
 impl Default for Scripts {
     fn default() -> Self {
         Self {
-            kept: Mutex::default(),
-            room_bytes: AtomicUsize::new(KEPT_BYTES_MAX),
+            kept: Mutex::new(Kept::within(KEPT_BYTES_MAX)),
             time_limit_ms: AtomicU64::new(TIME_LIMIT.as_millis() as u64),
             running: Default::default(),
             begun: [const { AtomicU64::new(0) }; THREADS],
@@ -179,19 +182,20 @@ impl Scripts {
         kept.bytes += source.len();
         kept.sources.insert(digest, Bytes::copy_from_slice(source));
         kept.order.push_back(digest);
-        kept.shrink_to(self.room_bytes.load(Relaxed));
+        kept.shrink();
     }
 
     /// From now on they take about so many bytes at most.
     pub fn set_room(&self, bytes: usize) {
-        let bytes = bytes.clamp(KEPT_BYTES_MIN, KEPT_BYTES_MAX);
-        self.room_bytes.store(bytes, Relaxed);
-        self.kept().shrink_to(bytes);
+        let mut kept = self.kept();
+        kept.room_bytes = bytes.clamp(KEPT_BYTES_MIN, KEPT_BYTES_MAX);
+        kept.shrink();
     }
 
     /// Forgets all.
     pub fn flush(&self) {
-        *self.kept() = Kept::default();
+        let mut kept = self.kept();
+        *kept = Kept::within(kept.room_bytes);
     }
 
     /// Number and bytes of the scripts.

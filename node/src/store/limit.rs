@@ -55,7 +55,7 @@ const ROOM_MIN: u64 = 8 << 20;
 const ROUND: Duration = Duration::from_millis(2);
 /// Looks of which the least counts.
 const LOOKS: usize = 30;
-/// With less data, its loss included, nothing is to be learned of the allocator, bytes.
+/// Less data loses about as much as so many bytes do: pages that are begun, and what the node has come to need.
 const DATA_MIN: u64 = 32 << 20;
 /// What is wasted from which on what is left is moved together, in 1/1024 of the data.
 const WASTE_MIN: u64 = 48;
@@ -82,7 +82,7 @@ const PATIENCE_ALL_KEYS: Duration = Duration::from_secs(3);
 pub struct Limit {
     /// What the process needs without data, bytes.
     base: AtomicU64,
-    /// What the allocator loses, in 1/1024 of the data.
+    /// What the allocator loses, in 1/1024 of the data, or of [`DATA_MIN`] where there is less.
     loss: AtomicU64,
     /// The same, as it was at the last look.
     waste: AtomicU64,
@@ -152,12 +152,11 @@ impl Limit {
     /// Memory that is used with so much data, bytes, under a limit of so many; 0 is none.
     #[must_use]
     fn used(&self, data: u64, limit: u64) -> u64 {
-        let base = self.base.load(Relaxed);
-        let base = if limit == 0 { base } else { base.min(limit.saturating_sub(ROOM_MIN) / 4 * 3) };
-        base + self.with_loss(data)
+        let beside = self.base.load(Relaxed) + data.max(DATA_MIN) * self.loss.load(Relaxed) / 1024;
+        data + if limit == 0 { beside } else { beside.min(limit.saturating_sub(ROOM_MIN) / 4 * 3) }
     }
 
-    /// So many bytes of data, and what the allocator loses on them.
+    /// So many bytes of much data, and what the allocator loses on them.
     fn with_loss(&self, data: u64) -> u64 {
         data + data * self.loss.load(Relaxed) / 1024
     }
@@ -188,27 +187,24 @@ impl Limit {
 
     /// Resident memory was looked at, with so much data; `looks`: the losses of the last looks.
     fn learn(&self, resident: u64, data: u64, looks: &mut VecDeque<u64>) {
-        // Not by the data alone: a loss that has pushed it below that would be forgotten, and learned again.
-        if self.with_loss(data) < DATA_MIN {
-            looks.clear();
-            self.loss.store(0, Relaxed);
-            let waste = resident.saturating_sub(self.base.load(Relaxed) + data) * 1024 / DATA_MIN;
-            self.note_waste(waste, WASTE_MIN_OF_LITTLE);
-            // With less in memory than there is data, a part of it lies in swap: that tells nothing of the rest.
-            if let Some(rest) = resident.checked_sub(data).filter(|rest| *rest > 0) {
-                self.base.fetch_min(rest, Relaxed);
-            }
-        } else {
-            let loss = resident.saturating_sub(self.base.load(Relaxed) + data).saturating_mul(1024) / data;
-            self.note_waste(loss, WASTE_MIN);
-            if looks.len() == LOOKS {
-                looks.pop_front();
-            }
-            looks.push_back(loss.min(LOSS_MAX));
-            let least = looks.iter().copied().min().unwrap_or(0);
-            // A step at a time, so that nothing has to go at once.
-            self.loss.store(least.min(self.loss.load(Relaxed) + LOSS_STEP), Relaxed);
+        let loss = resident.saturating_sub(self.base.load(Relaxed) + data) * 1024 / data.max(DATA_MIN);
+        self.note_waste(loss, if data < DATA_MIN { WASTE_MIN_OF_LITTLE } else { WASTE_MIN });
+        // With less in memory than there is data, a part of it lies in swap: that tells nothing of the rest.
+        if data < DATA_MIN && resident > data {
+            self.base.fetch_min(resident - data, Relaxed);
         }
+        // No loss pushes data below that. Looks at an empty node would be the least until it is full.
+        if data < ROOM_MIN {
+            looks.clear();
+            return self.loss.store(0, Relaxed);
+        }
+        if looks.len() == LOOKS {
+            looks.pop_front();
+        }
+        looks.push_back(loss.min(LOSS_MAX));
+        let least = looks.iter().copied().min().unwrap_or(0);
+        // A step at a time, so that nothing has to go at once.
+        self.loss.store(least.min(self.loss.load(Relaxed) + LOSS_STEP), Relaxed);
     }
 }
 
@@ -335,13 +331,13 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_is_kept_while_it_pushes_data_out_and_forgotten_when_little_is_left() {
-        let (limit, mut looks) = (Limit { base: AtomicU64::new(1), ..Limit::new(0) }, VecDeque::new());
-        let mut loss_at = |data: u64| {
-            (0..LOOKS).for_each(|_| limit.learn(1 + data + data / 8, data, &mut looks));
-            limit.loss.load(Relaxed)
+    fn what_stays_resident_is_used_unless_the_node_is_nearly_empty_or_its_limit_too_small() {
+        let (limit, mut looks) = (Limit { base: AtomicU64::new(16 << 20), ..Limit::new(0) }, VecDeque::new());
+        let mut used_at = |data: u64| {
+            (0..2 * LOOKS).for_each(|_| limit.learn((16 + data + 4) << 20, data << 20, &mut looks));
+            [0, 32].map(|mib| (limit.used(data << 20, mib << 20) >> 20) - data)
         };
-        assert_eq!([30, 32, 30, 24].map(|mib| loss_at(mib << 20)), [0, 128, 128, 0]);
+        assert_eq!([4, 12, 64, 30, 4].map(&mut used_at), [[16, 16], [20, 18], [20, 18], [20, 18], [16, 16]]);
     }
 
     #[test]

@@ -104,7 +104,7 @@ fn check_rows(view: &View) -> Violations {
 
 fn check_row(view: &View, placement: &Placement, partition: PartitionId, row: &Row) -> Vec<&'static str> {
     let map = &view.map;
-    let up = |id: &NodeId| map.nodes.get(id).is_some_and(NodeRecord::is_up);
+    let up = |id: &NodeId| map.is_up(*id);
     let eligible = |id: &NodeId| map.nodes.get(id).is_some_and(NodeRecord::is_eligible);
     let count = map.nodes.values().filter(|node| node.is_eligible()).count();
     let exception = map.holders.get(&partition);

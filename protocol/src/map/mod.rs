@@ -85,6 +85,12 @@ impl ClusterMap {
         set.unwrap_or(apply::VERSION_FIRST)
     }
 
+    /// Is this one of its nodes, and up?
+    #[must_use]
+    pub fn is_up(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(NodeRecord::is_up)
+    }
+
     /// Are partitions to have copies beside their primaries, and are there nodes for them?
     #[must_use]
     pub fn wants_copies(&self) -> bool {

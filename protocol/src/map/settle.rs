@@ -137,7 +137,7 @@ fn settle_row(
 
 /// The first holder, unless it rests.
 pub(super) fn primary_of(map: &ClusterMap, holders: &[NodeId]) -> Option<NodeId> {
-    holders.first().copied().filter(|id| map.nodes.get(id).is_some_and(NodeRecord::is_up))
+    holders.first().copied().filter(|id| map.is_up(*id))
 }
 
 /// Drops surplus holders of a complete partition and puts the others in order (rules 3 to 5).

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::forecast::{Question, forecast};
-use korum_protocol::map::{NodeRecord, View};
+use korum_protocol::map::View;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -45,7 +45,7 @@ fn interval(text: &str) -> Result<f64, String> {
 
 /// Is every partition where it should be, as far as nodes are up?
 pub fn is_settled(view: &View) -> bool {
-    let is_up = |id: &NodeId| view.map.nodes.get(id).is_some_and(NodeRecord::is_up);
+    let is_up = |id: &NodeId| view.map.is_up(*id);
     view.table.rows.iter().all(|row| {
         row.replica_set.iter().filter(|id| is_up(id)).all(|id| row.holders.contains(id))
             && row.holders.iter().all(|id| row.replica_set.contains(id))

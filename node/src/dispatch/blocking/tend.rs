@@ -83,10 +83,12 @@ async fn forget_over(node: &Node) -> usize {
 async fn visit(node: &Node, mut look: impl FnMut(&mut Served)) {
     for id in 0..node.store().len() {
         match node.store().try_lock(id as PartitionId) {
-            Some(mut partition) if !partition.keyspace.served.is_empty() => {
-                look(&mut partition.keyspace.served)
+            None => continue,
+            Some(mut partition) if partition.keyspace.served.is_empty() => {
+                partition.spare_the_count();
+                continue;
             }
-            _ => continue,
+            Some(mut partition) => look(&mut partition.keyspace.served),
         }
         tokio::task::yield_now().await;
     }
