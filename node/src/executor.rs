@@ -101,6 +101,28 @@ pub async fn blocking<T>(work: impl FnOnce() -> T) -> Result<T, tokio::task::Joi
     Ok(work())
 }
 
+/// How long a task has worked since it last let others: what is always ready is never interrupted.
+#[derive(Default)]
+pub struct Effort(Duration);
+
+impl Effort {
+    /// After so long the thread's other tasks get their turn.
+    const MAX: Duration = Duration::from_millis(1);
+
+    /// It has worked for so long.
+    pub fn add(&mut self, time: Duration) {
+        self.0 += time;
+    }
+
+    /// Lets the others go, if it is time.
+    pub async fn rest(&mut self) {
+        if self.0 >= Self::MAX {
+            self.0 = Duration::ZERO;
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
 /// The worker threads. Dropping it ends them.
 pub struct Executor {
     workers: Vec<Handle>,

@@ -155,6 +155,23 @@ impl Rope {
         self.bytes.extend_from_slice(&other.bytes[at..until.bytes]);
     }
 
+    /// The same up to its end, for a rope that is made of very many: unless all is short, what is copied is held from
+    /// then on, so that it is not copied again when this one grows or is appended.
+    pub fn hold_rest(&mut self, other: &Self, from: Mark) {
+        if self.len() + other.len() < HELD_BYTES_MIN {
+            return self.append_part(other, from, other.mark());
+        }
+        let mut at = from.bytes;
+        let strings = other.held.strings[from.strings..].iter().cloned();
+        for (position, string) in strings.chain([(other.bytes.len(), Bytes::new())]) {
+            let pieces = [Bytes::copy_from_slice(&other.bytes[at..position]), string];
+            for piece in pieces.into_iter().filter(|piece| !piece.is_empty()) {
+                self.held.push(self.bytes.len(), piece);
+            }
+            at = position;
+        }
+    }
+
     /// Appends all bytes to `out`, as copies.
     pub fn copy_to(&self, out: &mut BytesMut) {
         out.reserve(self.len());
@@ -292,6 +309,9 @@ mod tests {
                 prop_assert_eq!(&shorter.clone().into_bytes()[..], &flat[..start]);
                 shorter.append_part(&rope, from, rope.mark());
                 prop_assert_eq!(&shorter, &rope);
+                shorter.hold_rest(&rope, from);
+                prop_assert!(rope.is_flat() || shorter.copied() == rope.copied());
+                prop_assert_eq!(&shorter.into_bytes()[..], &[&flat[..], &flat[start..]].concat()[..]);
             }
             let mut copy = BytesMut::new();
             rope.copy_to(&mut copy);

@@ -1,10 +1,10 @@
-//! A peer that is dead, or there and of no use, is not dialed all the time.
+//! A peer that is dead, or there and of no use, is not dialed all the time; one whose connection is mute is.
 
 use std::time::Duration;
 
-use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::network::Way;
+use korum_tests::harness::{alone, wait};
 
 /// Until then attempts may be quick.
 const SETTLES: Duration = Duration::from_secs(4);
@@ -45,4 +45,20 @@ fn a_peer_that_accepts_and_closes_at_once_is_hardly_dialed_more() {
     assert!(dials.iter().sum::<u64>() > 0, "nobody tried");
     cluster.network().heal();
     cluster.wait_ready(PATIENCE);
+}
+
+#[test]
+fn a_connection_on_which_a_length_was_damaged_is_dialed_anew() {
+    let cluster = Cluster::start_networked(2, &["--request-timeout", "1s"]);
+    let (key, mut client) = (cluster.key_of("damaged", 1), cluster.client(0));
+    let mut count = || client.call(&format!("INCR {key}")).expect("an answer");
+    assert_eq!(count().integer(), Some(1));
+    cluster.network().damage(b"INCR");
+    let lost = count();
+    assert!(lost.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{lost:?}");
+    let counted = wait::until("it is forwarded again", PATIENCE, || {
+        let reply = count();
+        reply.integer().ok_or(format!("{reply:?}"))
+    });
+    assert_eq!(counted, 2);
 }

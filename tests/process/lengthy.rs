@@ -33,40 +33,99 @@ fn words(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(Vec::from).collect()
 }
 
+/// How long `work` took, and the longest wait meanwhile for each of these commands at a node, which answer with numbers.
+fn waits_beside<const N: usize>(
+    cluster: &Cluster,
+    node: usize,
+    commands: [String; N],
+    work: impl FnOnce(),
+) -> (Duration, [Duration; N]) {
+    let is_over = AtomicBool::new(false);
+    let longest_of = |mut client: Connection, command: String| {
+        let mut longest = Duration::ZERO;
+        while !is_over.load(Ordering::Relaxed) {
+            let began = Instant::now();
+            assert!(client.call(&command).expect("an answer").integer().is_some());
+            longest = longest.max(began.elapsed());
+        }
+        longest
+    };
+    thread::scope(|scope| {
+        let ends = Ends(&is_over);
+        let others = commands.map(|command| {
+            let client = patient(cluster, node);
+            scope.spawn(|| longest_of(client, command))
+        });
+        let began = Instant::now();
+        work();
+        let took = began.elapsed();
+        drop(ends);
+        (took, others.map(|other| other.join().expect("no error")))
+    })
+}
+
 #[test]
 fn other_partitions_are_served_meanwhile_though_somebody_asks_for_its_own() {
     let _alone = alone();
     let (cluster, primary, other) = with_set(500_000, "20s");
-    let mut near = (0..).map(|number| format!("near:{number}"));
-    let near = near.find(|key| cluster.primary_of(key) == primary).expect("it has many partitions");
+    let near = cluster.key_of("near", primary);
     for node in [primary, other] {
-        let is_over = AtomicBool::new(false);
-        let longest_of = |mut client: Connection, command: String| {
-            let mut longest = Duration::ZERO;
-            while !is_over.load(Ordering::Relaxed) {
-                let began = Instant::now();
-                assert!(client.call(&command).expect("INCR").integer().is_some());
-                longest = longest.max(began.elapsed());
-            }
-            longest
-        };
-        let (took, beside, behind) = thread::scope(|scope| {
-            let ends = Ends(&is_over);
-            let [beside, behind] = [&near[..], "{big}count"].map(|key| {
-                let (client, command) = (patient(&cluster, node), format!("INCR {key}"));
-                scope.spawn(|| longest_of(client, command))
-            });
-            let began = Instant::now();
+        let commands = [format!("INCR {near}"), "INCR {big}count".to_owned()];
+        let (took, [beside, behind]) = waits_beside(&cluster, node, commands, || {
             let stored =
                 patient(&cluster, node).call("ZUNIONSTORE {big}sorted 1 {big}set").expect("an answer");
             assert_eq!(stored.integer(), Some(500_000), "{stored:?}");
-            let took = began.elapsed();
-            drop(ends);
-            (took, beside.join().expect("no error"), behind.join().expect("no error"))
         });
         assert!(behind > took / 3, "its own partition waited {behind:?} of {took:?}");
         assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
     }
+}
+
+#[test]
+fn a_pipeline_that_is_lengthy_only_as_a_whole_lets_others_in_between() {
+    let _alone = alone();
+    let (cluster, primary, other) = with_set(10_000, "20s");
+    let items: String = (0..100_000).map(|item| format!(" {item}")).collect();
+    patient(&cluster, primary).call(&format!("RPUSH {{big}}list{items}")).expect("RPUSH");
+    let near = cluster.key_of("near", primary);
+    for node in [primary, other] {
+        let mut client = patient(&cluster, node);
+        // The first batches of a connection are short.
+        client.pipeline(&vec![words("PING"); 2000]).expect("PING");
+        let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], || {
+            let replies = client.pipeline(&vec![words("LREM {big}list 0 none"); 500]).expect("answers");
+            assert!(replies.iter().all(|reply| reply.integer() == Some(0)), "{replies:?}");
+        });
+        assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
+    }
+}
+
+#[test]
+fn a_short_write_that_takes_long_holds_up_no_replica_either() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--threads", "1", "--request-timeout", "20s"]);
+    let (primary, copy) = (cluster.primary_of("bits"), 1 - cluster.primary_of("bits"));
+    let commands = [primary, copy].map(|node| format!("INCR {}", cluster.key_of("near", node)));
+    let (took, waits) = waits_beside(&cluster, copy, commands, || {
+        let before = patient(&cluster, primary).call("SETBIT bits 3000000000 1").expect("SETBIT");
+        assert_eq!(before.integer(), Some(0));
+    });
+    assert!(waits.iter().all(|wait| *wait < took / 4), "others waited {waits:?} of {took:?}");
+    let mut reader = cluster.cluster_port(copy);
+    assert!(reader.call("READONLY").expect("READONLY").is_ok());
+    assert_eq!(reader.call("GETBIT bits 3000000000").expect("GETBIT").integer(), Some(1));
+}
+
+#[test]
+fn what_a_command_takes_whose_time_to_wait_ends_while_it_runs_is_answered() {
+    let (cluster, primary, other) = with_set(100_000, "20s");
+    patient(&cluster, primary).call("ZUNIONSTORE {big}sorted 1 {big}set").expect("ZUNIONSTORE");
+    for node in [primary, other] {
+        let popped = patient(&cluster, node).call("BZMPOP 0.01 1 {big}sorted MIN COUNT 40000");
+        let popped = popped.expect("an answer");
+        assert_eq!(popped.items().get(1).map(|members| members.items().len()), Some(40_000));
+    }
+    assert_eq!(patient(&cluster, other).call("ZCARD {big}sorted").expect("ZCARD").integer(), Some(20_000));
 }
 
 /// Has a transaction begin that sorts the set for about so long; its connection, and how many commands it has.

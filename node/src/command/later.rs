@@ -10,11 +10,13 @@ use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 
 use super::{Call, Stop, WRONG_TYPE};
-use crate::store::Collection;
 use crate::store::keyspace::Place;
+use crate::store::{Collection, ValueRef};
 
 /// Items from which on an answer is put off: what is shorter is written within a millisecond.
 const ITEMS_MIN: usize = 4096;
+/// The same, bytes that are copied.
+const BYTES_MIN: usize = 1 << 20;
 
 /// An answer that is still to be written.
 pub struct Later {
@@ -42,6 +44,7 @@ impl Later {
 pub(super) struct Reading<'c, 'a, C: Collection> {
     /// The collection, if there is one.
     pub found: Option<C::Ref<'c>>,
+    value: Option<ValueRef<'c>>,
     pub(super) reply: &'c mut ReplyWriter<'a>,
     later: Option<&'c mut Option<Later>>,
 }
@@ -50,8 +53,9 @@ impl<'a> Call<'a> {
     /// The living collection of a key, with its access marked, to be answered from.
     pub(super) fn read_whole<C: Collection>(&mut self, place: Place<'_>) -> Result<Reading<'_, 'a, C>, Stop> {
         let entry = self.looks.read(self.keyspace, place, self.now_ms, self.effects);
-        let found = entry.map(|entry| C::of(entry.value()).ok_or(WRONG_TYPE)).transpose()?;
-        Ok(Reading { found, reply: &mut self.reply, later: self.later.as_deref_mut() })
+        let value = entry.map(|entry| entry.value());
+        let found = value.map(|value| C::of(value).ok_or(WRONG_TYPE)).transpose()?;
+        Ok(Reading { found, value, reply: &mut self.reply, later: self.later.as_deref_mut() })
     }
 
     /// Is an answer that takes a look at so many items to be put off?
@@ -69,7 +73,8 @@ impl<'a> Call<'a> {
 }
 
 impl<C: Collection + Send + 'static> Reading<'_, '_, C> {
-    /// Answers with what `write` makes of the collection: at once if that is about few items, later if they are many.
+    /// Answers with what `write` makes of the collection: at once if that is about few items, later if they are many
+    /// or long.
     pub(super) fn answer(
         self,
         items: usize,
@@ -85,7 +90,9 @@ impl<C: Collection + Send + 'static> Reading<'_, '_, C> {
         share: impl FnOnce(C::Ref<'_>) -> Option<C>,
         write: impl FnOnce(Option<C::Ref<'_>>, &mut ReplyWriter<'_>) + Send + 'static,
     ) {
-        let shared = self.found.filter(|_| items >= ITEMS_MIN && self.later.is_some()).and_then(share);
+        let is_much = items >= ITEMS_MIN
+            || self.value.is_some_and(|value| items * value.copied_bytes_each() >= BYTES_MIN);
+        let shared = self.found.filter(|_| is_much && self.later.is_some()).and_then(share);
         match (self.later, shared) {
             (Some(later), Some(shared)) => {
                 let write = Box::new(move |reply: &mut ReplyWriter<'_>| write(Some(shared.view()), reply));
@@ -117,6 +124,13 @@ mod tests {
         }
         for entry in 1..=5000 {
             bench.words(&format!("XADD x {entry} f {entry}"));
+            bench.words(&format!("GEOADD g 10.{entry} 50 place:{entry}"));
+        }
+        let long = "v".repeat(50_000);
+        for item in 1..=30 {
+            bench.words(&format!("HSET wide {item} {long}"));
+            bench.words(&format!("XADD wide:x {item} f {long}"));
+            bench.words(&format!("APPEND string {long}"));
         }
         for command in [
             "HGETALL h",
@@ -141,6 +155,10 @@ mod tests {
             "HRANDFIELD h 5000 WITHVALUES",
             "SRANDMEMBER s 5000",
             "ZRANDMEMBER z 6000",
+            "GEOSEARCH g FROMLONLAT 10 50 BYRADIUS 99 km DESC WITHDIST",
+            "HGETALL wide",
+            "XRANGE wide:x - +",
+            "DUMP string",
         ] {
             bench.puts_off = true;
             let later = bench.words(command);

@@ -1,48 +1,58 @@
-//! Which commands take long, told before they run.
+//! How long a command will take, told before it runs.
 //!
-//! For: knowing by its arguments and the size of its keys that a command would hold its thread for over a millisecond.
+//! For: knowing by its arguments and the size of its keys that a command would hold its thread for milliseconds, alone or
+//! with those before it.
 //! Not here: running it on another (`dispatch::turn`), answers that are written without the lock (`later`).
 //!
-//! A command that is wrongly taken for lengthy waits for another thread, and ends its pipeline's batch. So those that
-//! mostly do little with a large value (`LPOS`, `LREM`, `GEOSEARCH`) are not, though they can take long.
+//! A command that is wrongly taken for lengthy waits for another thread, and ends its pipeline's batch: some tens of
+//! microseconds. Times are nanoseconds, as measured in collections of a million items, to within a factor of two.
+
+use std::time::Duration;
 
 use korum_protocol::command::{CommandId, CommandSpec, key_positions, resolve};
 use korum_protocol::resp::Args;
+use korum_protocol::rope::HELD_BYTES_MIN;
 
-use super::Names;
-use super::sorted_set::range::removed_by;
+use super::args::is;
 use super::unit::Unit;
-use crate::store::{Keyspace, StringRef, ValueRef, integer};
+use super::{Names, bitmap, list, sorted_set, stream};
+use crate::store::{Keyspace, ValueRef, integer};
 
-/// Items that take a millisecond or two to be added, removed or sorted.
-const ITEMS_MIN: usize = 8192;
-/// Bytes that take as long to be copied into fresh memory.
-const BYTES_MIN: usize = 2 << 20;
+/// What takes so long is lengthy.
+pub const LENGTHY: Duration = Duration::from_millis(2);
+/// To compare an item of a list. A byte that is copied into fresh memory takes 1.
+const COMPARED: usize = 10;
+/// To find, answer, add or remove an item.
+const ITEM: usize = 250;
+/// The same where that changes an order too: of scores, of deadlines, of pending entries.
+const ORDERED: usize = 1500;
 /// Keys of a smaller partition are not looked at, bytes.
 const PARTITION_BYTES_MIN: usize = 64 << 10;
 
-/// What the time of a command grows with.
+/// What the time of a command grows with; a number is the time for each.
 #[derive(Clone, Copy)]
 enum Cost {
-    /// Its arguments: how many, and how long.
-    Arguments,
-    /// How many they are: long ones are held on to (`store::Item`).
+    /// Its arguments, and their length.
+    Arguments(usize),
+    /// Its arguments; long ones are held on to (`store::Item`).
     Count,
+    /// The fields that it names, and their values.
+    Fields(usize),
+    /// The keys that it names, and their values.
+    Keys,
     /// The whole values of all its keys.
-    Values,
+    Values(usize),
+    /// The items that it takes or answers with.
+    Items(usize),
+    /// The list that it searches.
+    Search,
     /// The collection of its first key, which copies get as a whole.
     Carried,
-    /// The string that it changes, if that has to be copied first, and its arguments.
+    /// The string that it changes, as far as that has to be copied or made.
     Edit,
-    /// The length of the items that it reads.
-    Read,
-    /// That, and how many it is to take.
-    Pop,
-    /// How many members stand in its range.
-    Range,
-    /// A hash whose fields have deadlines, which cannot be shared.
-    Fields,
-    /// What its commands' time grows with, and how many they are.
+    /// The values that it meets in its partition, at worst all.
+    Partition,
+    /// What its commands' time grows with.
     Unit,
 }
 
@@ -51,17 +61,43 @@ impl Cost {
     fn of(id: CommandId) -> Option<Self> {
         use CommandId::*;
         Some(match id {
-            SAdd | SRem | ZAdd | ZRem | GeoAdd | XAdd | XDel | HDel | PfAdd | Restore => Self::Arguments,
-            HSet | HMSet | LPush | RPush => Self::Count,
+            SAdd | SRem | SMIsMember | XAdd | XDel | HDel | PfAdd | Restore | ZMScore | HTtl | HPTtl
+            | HExpireTime | HPExpireTime => Self::Arguments(ITEM),
+            ZAdd | ZRem | GeoAdd | GeoPos | GeoHash | XAck | XClaim | HExpire | HPExpire | HExpireAt
+            | HPExpireAt | HPersist | HSetEx => Self::Arguments(ORDERED),
+            HSet | HMSet | LPush | RPush | LPushX | RPushX | MSet | MSetNx | Del | Unlink | Exists
+            | Touch => Self::Count,
+            HMGet | HGetDel => Self::Fields(ITEM),
+            HGetEx => Self::Fields(ORDERED),
+            MGet => Self::Keys,
             Sort | SortRo | Lcs | BitCount | BitPos | BitOp | SInterCard | SInterStore | SUnionStore
-            | SDiffStore | ZInterCard | ZInterStore | ZUnionStore | ZDiffStore | ZRangeStore => Self::Values,
+            | SDiffStore | ZInterCard | Debug => Self::Values(ITEM),
+            ZInterStore | ZUnionStore | ZDiffStore | GeoSearchStore => Self::Values(ORDERED),
+            SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XGroupDestroy
+            | XGroupDelConsumer => Self::Items(ITEM),
+            ZPopMin | ZPopMax | ZMPop | BzMPop | ZRemRangeByRank | ZRemRangeByScore | ZRemRangeByLex
+            | ZRangeStore | XReadGroup | XAutoClaim => Self::Items(ORDERED),
+            LPos | LRem | LInsert => Self::Search,
             Rename | RenameNx | Move | Copy => Self::Carried,
             Append | SetRange | SetBit | BitField => Self::Edit,
-            SMembers | SRandMember | SScan | ZRange | ZScan | XRange | XRevRange => Self::Read,
-            SPop | ZPopMin | ZPopMax => Self::Pop,
-            ZRemRangeByRank | ZRemRangeByScore | ZRemRangeByLex => Self::Range,
-            HGetAll | HKeys | HVals => Self::Fields,
+            KorumExport => Self::Partition,
             KorumExec | KorumExecRo => Self::Unit,
+            _ => return None,
+        })
+    }
+
+    /// Of those that have their answers written later wherever they can.
+    fn of_answer(id: CommandId) -> Option<Self> {
+        use CommandId::*;
+        Some(match id {
+            HGetAll | HKeys | HVals | SMembers | SInter | SUnion | SDiff | ZUnion | ZInter | ZDiff | Dump
+            | GeoSearch | GeoRadius | GeoRadiusRo | GeoRadiusByMember | GeoRadiusByMemberRo => {
+                Self::Values(ITEM)
+            }
+            HScan | SScan | ZScan | HRandField | SRandMember | ZRandMember | LRange | XRange | XRevRange
+            | ZRange | ZRevRange | ZRangeByScore | ZRevRangeByScore | ZRangeByLex | ZRevRangeByLex => {
+                Self::Items(ITEM)
+            }
             _ => return None,
         })
     }
@@ -82,58 +118,70 @@ pub struct Prospect<'a> {
 }
 
 impl Prospect<'_> {
-    /// Will it take long? Changes nothing; a command that will be refused may be taken for lengthy.
+    /// How long it will have the partition; nothing for those that are always quick. Changes nothing; a command that
+    /// will be refused may be given any time.
     #[must_use]
     #[inline]
-    pub fn is_lengthy(&self) -> bool {
-        Cost::of(self.spec.id).is_some_and(|cost| self.is_much(cost))
+    pub fn time(&self) -> Duration {
+        let id = self.spec.id;
+        let cost = Cost::of(id).or_else(|| self.answers_under_the_lock().then(|| Cost::of_answer(id))?);
+        Duration::from_nanos(cost.map_or(0, |cost| self.nanos(cost)) as u64)
     }
 
-    fn is_much(&self, cost: Cost) -> bool {
+    /// Is this one of those that cannot have their answer written later, though others of its name can?
+    #[inline]
+    fn answers_under_the_lock(&self) -> bool {
+        use CommandId::*;
+        match self.spec.id {
+            HGetAll | HKeys | HVals | HScan | HRandField | Dump => match self.value(1) {
+                Some(ValueRef::Hash(hash)) => hash.deadlines().is_some(),
+                Some(ValueRef::Stream(_)) => true,
+                _ => false,
+            },
+            GeoRadius | GeoRadiusByMember => self.keys().nth(1).is_some(),
+            _ => false,
+        }
+    }
+
+    fn nanos(&self, cost: Cost) -> usize {
         let args = self.args;
-        let first = |is_much: &dyn Fn(ValueRef<'_>) -> bool| self.value(1).is_some_and(is_much);
+        let whole = |value: ValueRef<'_>, each| value.items() * each + value.state_bytes();
         match cost {
-            Cost::Arguments => Size { items: args.len(), bytes: args.bytes() }.is_much(),
-            Cost::Count => args.len() >= ITEMS_MIN,
-            Cost::Values => key_positions(self.spec, args)
-                .is_ok_and(|keys| keys.filter_map(|at| self.value(at)).map(Size::of).sum::<Size>().is_much()),
-            Cost::Carried => {
-                self.is_followed
-                    && first(&|value| !matches!(value, ValueRef::String(_)) && Size::of(value).is_much())
+            Cost::Arguments(each) => args.len() * each + args.bytes(),
+            Cost::Count => args.len() * ITEM,
+            Cost::Fields(each) => args.len() * (each + self.value(1).map_or(0, ValueRef::copied_bytes_each)),
+            Cost::Keys if args.len() == 2 => ITEM,
+            Cost::Keys => {
+                let bytes_each = self.keyspace.table_bytes() / self.keyspace.len().max(1);
+                args.len() * (ITEM + bytes_each.min(HELD_BYTES_MIN))
             }
+            Cost::Values(each) => self.sum(|_, value| whole(value, each)),
+            Cost::Items(each) => {
+                self.sum(|at, value| self.items(at, value).saturating_mul(each + value.copied_bytes_each()))
+            }
+            Cost::Search => self.value(1).map_or(0, search_nanos),
+            Cost::Carried if !self.is_followed => 0,
+            Cost::Carried => match self.value(1) {
+                Some(ValueRef::String(_)) | None => 0,
+                Some(value) => whole(value, ITEM),
+            },
             Cost::Edit => {
-                args.bytes() >= BYTES_MIN
-                    || first(
-                        &|value| matches!(value, ValueRef::String(StringRef::Bytes(bytes)) if bytes.len() >= BYTES_MIN),
-                    )
+                args.bytes() + self.keyspace.edit_bytes(self.names.at(args, 1), |len| self.end(len))
             }
-            Cost::Read => first(&|value| Size::of(value).has_long_items()),
-            Cost::Pop => first(&|value| {
-                let count =
-                    args.get(2).and_then(integer::parse).and_then(|count| usize::try_from(count).ok());
-                let size = Size::of(value);
-                size.has_long_items() || size.items.min(count.unwrap_or(1)) >= ITEMS_MIN
-            }),
-            Cost::Range => first(&|value| {
-                matches!(value, ValueRef::SortedSet(set)
-                    if set.len() >= ITEMS_MIN && removed_by(self.spec.id, args, set) >= ITEMS_MIN)
-            }),
-            Cost::Fields => first(
-                &|value| matches!(value, ValueRef::Hash(hash) if hash.total() >= ITEMS_MIN && hash.deadlines().is_some()),
-            ),
-            Cost::Unit => Unit::read(*args).is_some_and(|unit| self.is_much_in(unit)),
+            Cost::Partition => self.keyspace.table_bytes(),
+            Cost::Unit => Unit::read(*args).map_or(0, |unit| self.nanos_of(unit)),
         }
     }
 
     /// Each command is judged by the keys as they are before the first. Scripts need the interpreter of a worker.
-    fn is_much_in(&self, unit: Unit<'_>) -> bool {
+    fn nanos_of(&self, unit: Unit<'_>) -> usize {
         use CommandId::*;
-        let (mut is_much, mut names) = (self.args.len() >= ITEMS_MIN, self.names.with(self.names.database()));
+        let (mut sum, mut names) = (self.args.len() * ITEM, self.names.with(self.names.database()));
         for args in unit.commands() {
             let Ok(spec) = resolve(&args) else { continue };
             let cost = match spec.id {
-                Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => return false,
-                KorumEval | KorumEvalRo | KorumFCall | KorumFCallRo => return false,
+                Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => return 0,
+                KorumEval | KorumEvalRo | KorumFCall | KorumFCallRo => return 0,
                 Select => {
                     if let Ok(database) = names.select(&args[1]) {
                         names = names.with(database);
@@ -141,145 +189,85 @@ impl Prospect<'_> {
                     None
                 }
                 KorumExec | KorumExecRo => None,
-                // Alone, their answers are written later.
-                HGetAll | HKeys | HVals | SMembers | SInter | SUnion | SDiff | Dump => Some(Cost::Values),
-                id => Cost::of(id),
+                id => Cost::of(id).or_else(|| Cost::of_answer(id)),
             };
             let prospect = Prospect { spec, args: &args, names: &names, ..*self };
-            is_much = is_much || cost.is_some_and(|cost| prospect.is_much(cost));
+            sum = sum.saturating_add(cost.map_or(0, |cost| prospect.nanos(cost)));
         }
-        is_much
+        sum
+    }
+
+    /// How many items it takes, or answers with, of the value of the key at an argument.
+    fn items(&self, at: usize, value: ValueRef<'_>) -> usize {
+        use CommandId::*;
+        let (id, args) = (self.spec.id, self.args);
+        let number = |at: usize| args.get(at).and_then(integer::parse);
+        let option =
+            |name| (at + 1..args.len()).rfind(|&at| is(&args[at], name)).and_then(|at| number(at + 1));
+        let count =
+            |count: Option<i64>, default| count.map_or(default, |count| count.unsigned_abs() as usize);
+        match (id, value) {
+            // One may come again and again.
+            (SRandMember | HRandField | ZRandMember, _) if number(2) < Some(0) => count(number(2), 1),
+            (SRandMember | HRandField | ZRandMember | SPop | LPop | RPop | ZPopMin | ZPopMax, _) => {
+                count(number(2), 1).min(value.items())
+            }
+            (LMPop | BlMPop | ZMPop | BzMPop | HScan | SScan | ZScan | XAutoClaim, _) => {
+                count(option("count"), 1).min(value.items())
+            }
+            (LRange, _) => {
+                number(2).zip(number(3)).map_or(0, |(start, stop)| list::range(start, stop, value.items()).1)
+            }
+            (ZRangeStore, _) if at == 1 => 0,
+            (_, ValueRef::SortedSet(set)) => sorted_set::range::members_of(id, args, set),
+            (_, ValueRef::Stream(stream)) => stream::entries_of(id, args, at, stream),
+            _ => 0,
+        }
+    }
+
+    /// How long the string that it changes has to be, which has `len` bytes now.
+    fn end(&self, len: usize) -> usize {
+        let args = self.args;
+        match self.spec.id {
+            CommandId::Append => len + args[2].len(),
+            CommandId::SetRange => {
+                let offset = integer::parse(&args[2]).and_then(|offset| u32::try_from(offset).ok());
+                offset.map_or(0, |offset| offset as usize + args[3].len())
+            }
+            id => bitmap::end_of(id, args),
+        }
+    }
+
+    fn keys(&self) -> impl Iterator<Item = usize> {
+        // `DEBUG OBJECT` is the one of its kind that meets a partition.
+        let of_debug = (self.spec.id == CommandId::Debug).then_some(2);
+        key_positions(self.spec, self.args).into_iter().flatten().chain(of_debug)
+    }
+
+    /// Over its keys that are there, with the arguments at which they stand.
+    fn sum(&self, nanos: impl Fn(usize, ValueRef<'_>) -> usize) -> usize {
+        if self.is_small() {
+            return 0;
+        }
+        self.keys().filter_map(|at| Some(nanos(at, self.value(at)?))).fold(0, usize::saturating_add)
     }
 
     /// The value of the key at an argument, expired or not, unless all of the partition's are small.
     fn value(&self, at: usize) -> Option<ValueRef<'_>> {
-        if self.keyspace.table_bytes() < PARTITION_BYTES_MIN {
-            return None;
-        }
-        self.keyspace.peek(self.names.at(self.args, at), 0).map(|entry| entry.value())
+        let key = (!self.is_small()).then(|| self.names.at(self.args, at))?;
+        self.keyspace.peek(key, 0).map(|entry| entry.value())
+    }
+
+    fn is_small(&self) -> bool {
+        self.keyspace.table_bytes() < PARTITION_BYTES_MIN
     }
 }
 
-#[derive(Default)]
-struct Size {
-    items: usize,
-    bytes: usize,
-}
-
-impl Size {
-    fn of(value: ValueRef<'_>) -> Self {
-        let items = match value {
-            ValueRef::String(_) => 1,
-            ValueRef::Hash(hash) => hash.total(),
-            ValueRef::List(list) => list.len(),
-            ValueRef::Set(set) => set.len(),
-            ValueRef::SortedSet(set) => set.len(),
-            ValueRef::Stream(stream) => stream.len() as usize,
-        };
-        Self { items, bytes: value.state_bytes() }
-    }
-
-    fn is_much(&self) -> bool {
-        self.items >= ITEMS_MIN || self.bytes >= BYTES_MIN
-    }
-
-    /// On average.
-    fn has_long_items(&self) -> bool {
-        self.bytes / self.items.max(1) >= BYTES_MIN
-    }
-}
-
-impl std::iter::Sum for Size {
-    fn sum<I: Iterator<Item = Self>>(sizes: I) -> Self {
-        sizes.fold(Self::default(), |sum, size| Self {
-            items: sum.items + size.items,
-            bytes: sum.bytes + size.bytes,
-        })
-    }
+/// To compare all items of a list.
+#[must_use]
+pub fn search_nanos(list: ValueRef<'_>) -> usize {
+    list.items() * COMPARED
 }
 
 #[cfg(test)]
-mod tests {
-    use korum_protocol::resp::request::RequestParser;
-
-    use super::*;
-    use crate::command::testing::Bench;
-    use crate::command::unit::UnitWriter;
-
-    fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
-        let start = |word: &str| word.as_ptr().addr() - line.as_ptr().addr();
-        let ranges: Vec<_> = line.split(' ').map(|word| start(word)..start(word) + word.len()).collect();
-        let args = &Args::new(line.as_bytes(), &ranges);
-        let (keyspace, spec) = (&bench.keyspace, resolve(args).unwrap());
-        let names = &Names::new(&keyspace.databases, bench.database, false);
-        Prospect { spec, args, names, keyspace, is_followed }.is_lengthy()
-    }
-
-    #[test]
-    fn it_depends_on_what_a_command_touches_of_a_large_value() {
-        let mut bench = Bench::new();
-        bench.database = 3;
-        let long = "v".repeat(BYTES_MIN);
-        let pairs: String = (0..ITEMS_MIN).map(|item| format!(" {item} {item}")).collect();
-        for line in [
-            format!("zadd z{pairs}"),
-            format!("hset h{pairs}"),
-            format!("hset ending{pairs}"),
-            format!("sadd long {long}"),
-            format!("xadd x 1 f {long}"),
-            format!("append edited {long}"),
-        ] {
-            assert!(is_lengthy(&bench, &line, false), "{line:.20}");
-            bench.words(&line);
-        }
-        for line in [format!("set s {long}"), format!("hset one f {long}"), "zadd few 1 a".into()] {
-            assert!(!is_lengthy(&bench, &line, true), "{line:.20}");
-            bench.words(&line);
-        }
-        bench.words("hexpire ending 99 fields 1 7");
-        bench.words("append edited more");
-        for (lengthy, quick) in [
-            ("rename h other", "rename s other"),
-            ("copy z other", "copy few z replace"),
-            ("zunionstore to 2 few z", "zunionstore to 2 few none"),
-            ("bitcount s", "bitcount none"),
-            ("append s more", "append edited more"),
-            ("smembers long", "zrange z 0 -1"),
-            ("xrange x - +", "xlen x"),
-            ("spop long", "zpopmin z"),
-            ("zpopmax z 9999", "zpopmax few 9999"),
-            ("zremrangebyscore z -inf +inf", "zremrangebyscore z -inf 10"),
-            ("zremrangebyrank z 0 -1", "zremrangebyrank z wrong -1"),
-            ("hgetall ending", "hgetall h"),
-        ] {
-            assert!(is_lengthy(&bench, lengthy, true), "{lengthy}");
-            assert!(!is_lengthy(&bench, quick, true), "{quick}");
-        }
-        assert!(!is_lengthy(&bench, "rename h other", false), "without copies only a name changes");
-    }
-
-    #[test]
-    fn a_transaction_is_lengthy_by_any_of_its_commands_unless_it_has_a_script() {
-        let mut bench = Bench::new();
-        bench.database = 3;
-        bench.words(&(0..ITEMS_MIN).fold("sadd s".to_owned(), |line, item| format!("{line} m{item}")));
-        let is_lengthy = |lines: &[&str]| {
-            let mut unit = UnitWriter::default();
-            for line in lines {
-                unit.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-            }
-            let (request, mut parser) = (unit.finish(0, &[], false), RequestParser::unlimited());
-            let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
-            let names = &Names::new(&keyspace.databases, 0, false);
-            Prospect { spec: resolve(args).unwrap(), args, names, keyspace, is_followed: true }.is_lengthy()
-        };
-        assert!(
-            is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"])
-        );
-        assert!(is_lengthy(&["incr n"; ITEMS_MIN]));
-        assert!(
-            !is_lengthy(&["select 3", "scard s", "incr n"]) && !is_lengthy(&["select none", "sort s alpha"])
-        );
-        assert!(!is_lengthy(&["select 3", "sort s alpha", "eval return 0"]));
-    }
-}
+mod tests;

@@ -187,7 +187,7 @@ pub fn llen(call: &mut Call<'_>) {
 }
 
 /// Places between two indexes, which count from the end when negative: the first, and how many.
-fn range(start: i64, stop: i64, len: usize) -> (usize, usize) {
+pub(super) fn range(start: i64, stop: i64, len: usize) -> (usize, usize) {
     let len = len as i64;
     let from_end = |index: i64| if index < 0 { index.saturating_add(len) } else { index };
     let (start, stop) = (from_end(start).max(0), from_end(stop).min(len - 1));

@@ -80,7 +80,7 @@ pub(crate) mod testing;
 use later::Reading;
 
 pub use later::Later;
-pub use lengthy::Prospect;
+pub use lengthy::{LENGTHY, Prospect, search_nanos};
 pub use looks::Looks;
 pub use names::Names;
 

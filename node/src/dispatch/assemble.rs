@@ -90,6 +90,12 @@ impl Batch {
         }
     }
 
+    /// Lets go of replies that were put together: what a client does not read counts as its own only if nobody else has it.
+    pub fn forget_replies(&mut self) {
+        self.out.clear();
+        self.tasks.clear();
+    }
+
     /// The answers of a forwarded batch, one for each command.
     #[must_use]
     pub fn answers(&self) -> Vec<Answer> {
@@ -142,7 +148,7 @@ impl Batch {
                 let mut sum = here;
                 for (_, reply) in replies {
                     match integer(reply.copied()) {
-                        Some(number) => sum += number,
+                        Some(number) => sum = sum.saturating_add(number),
                         None => return writer.raw(reply.copied()),
                     }
                 }
@@ -188,7 +194,7 @@ fn concat<'r>(writer: &mut ReplyWriter<'_>, replies: impl Iterator<Item = &'r [u
     if let Some(error) = replies.clone().find(|reply| array(reply).is_none()) {
         return writer.raw(error);
     }
-    writer.array(replies.clone().filter_map(array).map(|(count, _)| count).sum());
+    writer.array(replies.clone().filter_map(array).map(|(count, _)| count).fold(0, usize::saturating_add));
     replies.filter_map(array).for_each(|(_, elements)| writer.raw(elements));
 }
 

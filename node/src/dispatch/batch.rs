@@ -25,7 +25,7 @@ use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::turn::{Patron, Wanted};
-use crate::command::{Call, Later, Looks, Names};
+use crate::command::{Call, LENGTHY, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
 use crate::executor::worker_number;
@@ -36,6 +36,10 @@ use crate::store::line::Turn;
 use crate::store::{Keyspace, Source};
 
 pub(super) const KEY_TOO_LONG: &str = "ERR the key is too long; keys have at most 16 MB";
+
+/// Effort between two looks at the clock. A write may take a hundred times what was foreseen, when it has to copy a piece
+/// of a collection that somebody reads.
+const TIMED_EFFORT: Duration = Duration::from_micros(20);
 
 /// The state of one batch; reused, so that its buffers stay.
 pub struct Batch {
@@ -51,6 +55,10 @@ pub struct Batch {
     pub(super) scratch: Rope,
     /// Bytes of the replies of tasks so far.
     pub(super) task_bytes: usize,
+    /// How long its commands have taken, as far as that was foreseen or measured.
+    pub(super) effort: Duration,
+    /// When it began, and at what effort the clock is asked whether that has been more.
+    timed: (Tick, Duration),
     /// The command that is run next waits if it finds nothing.
     pub(super) parking: Option<Parking>,
     /// What came of that.
@@ -98,6 +106,8 @@ impl Batch {
             blocked: Vec::new(),
             scratch: Rope::new(),
             task_bytes: 0,
+            effort: Duration::ZERO,
+            timed: Default::default(),
             parking: None,
             parked: None,
             means: Means {
@@ -132,6 +142,7 @@ impl Batch {
     /// The same at `now`, a moment at which the caller has just looked at the clock.
     pub fn begin_at(&mut self, node: &Node, now: Tick) {
         self.clear();
+        self.timed = (now, TIMED_EFFORT);
         self.look_at_clock(node, now);
     }
 
@@ -147,6 +158,7 @@ impl Batch {
         self.waits.clear();
         self.blocked.clear();
         self.task_bytes = 0;
+        self.effort = Duration::ZERO;
         self.short = 0;
         self.has_async = false;
         self.is_overdue = false;
@@ -326,6 +338,28 @@ impl Batch {
     #[must_use]
     pub fn is_closed(&self) -> bool {
         !self.later.is_empty() || self.wants_turn()
+    }
+
+    /// How long its commands and the copying of their replies have taken, as far as is known without a look at the clock.
+    #[must_use]
+    pub fn effort(&self) -> Duration {
+        self.effort + Duration::from_nanos(self.out.copied().len() as u64)
+    }
+
+    /// Its commands together are lengthy: it takes no more, so that others get the thread.
+    #[must_use]
+    pub fn is_tired(&mut self, node: &Node) -> bool {
+        let (began, due) = &mut self.timed;
+        if self.effort >= *due {
+            self.effort = self.effort.max(node.clock().now().since(*began));
+            *due = self.effort + TIMED_EFFORT;
+        }
+        self.effort() >= LENGTHY
+    }
+
+    /// The command opened last has taken so long, if it was measured.
+    pub fn took(&mut self, time: Option<Duration>) {
+        self.effort += time.unwrap_or_default();
     }
 
     /// The requests that were put off, and how long they took.

@@ -14,6 +14,7 @@ use crate::admin::command_stats::CommandStats;
 impl Batch {
     /// The command opened last was run; `took`: if it was measured.
     pub fn called(&mut self, id: CommandId, took: Option<Duration>) {
+        self.took(took);
         self.last().counted = Counted::Call { id, nanos: took.map(nanos) };
     }
 

@@ -19,6 +19,8 @@ use crate::node::Node;
 
 /// Most partitions that one `SCAN` asks: enough to pass over a sparse keyspace in few calls.
 const SCAN_PARTITIONS_MAX: usize = 1024;
+/// Most keys that one `SCAN` looks at, whatever its `COUNT`, which is a hint: some milliseconds.
+const SCAN_COUNT_MAX: u64 = 10_000;
 /// Partitions that `RANDOMKEY` asks when most are not empty.
 const RANDOM_PARTITIONS: usize = 16;
 
@@ -209,11 +211,12 @@ impl Fan<'_> {
         let mut partitions = partitions_from(next, self.node, self.view, self.caller);
         // Enough partitions to find as many keys as asked, by what this node holds itself.
         let density = self.keys_per_partition().max(0.01);
-        let window = (options.count as f64 / density).ceil() as usize;
+        let count = options.count.min(SCAN_COUNT_MAX);
+        let window = (count as f64 / density).ceil() as usize;
         let window = window.clamp(1, SCAN_PARTITIONS_MAX);
         let (first, next) = (PartitionId::try_from(first).ok(), partitions.next());
         let position = if next == first { position } else { 0 }.to_string();
-        let (count, combine) = (options.count.to_string(), Combine::Scan { is_last: false });
+        let (count, combine) = (count.to_string(), Combine::Scan { is_last: false });
         let mut words = vec![&b"PART"[..], b"SCAN", position.as_bytes(), count.as_bytes()];
         words.extend(options.filter_words(args));
         self.ask_each(next, &words, combine);

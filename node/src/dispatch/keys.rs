@@ -39,7 +39,7 @@ pub(super) async fn run(
         let Some((next, keys, keys_count)) = scanned(&reply) else {
             return out.extend_from_slice(&reply);
         };
-        count += keys_count;
+        count = keys_count.saturating_add(count);
         found.push(keys);
         if &next[..] == b"0" {
             break;

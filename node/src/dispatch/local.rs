@@ -18,7 +18,7 @@ use super::parts::{Into, Operation};
 use super::route::Port;
 use super::turn::{Patron, Wanted};
 use super::{execute, functions, notable, publish, track};
-use crate::command::{Names, Prospect};
+use crate::command::{LENGTHY, Names, Prospect};
 use crate::node::Node;
 use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
@@ -135,9 +135,13 @@ impl Batch {
         };
         let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
         let names = Names::of(&keyspace.databases, caller);
-        if !may_take_long && (Prospect { spec, args, names: &names, keyspace, is_followed }).is_lengthy() {
-            self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command) });
-            return false;
+        if !may_take_long {
+            let time = Prospect { spec, args, names: &names, keyspace, is_followed }.time();
+            if time >= LENGTHY {
+                self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command) });
+                return false;
+            }
+            self.effort += time;
         }
         let parking = self.parking.take();
         if park::was_served(parking.as_ref(), primary, &partition.keyspace) {
@@ -146,6 +150,7 @@ impl Batch {
         }
         self.effects.begin(is_followed, node.clients.tracker.is_wanted());
         self.effects.set_read_only(is_read_only);
+        self.effects.are_lengthy = may_take_long;
         self.means.looks.prepare(spec, caller.marks_access);
         let out = match into {
             Into::Out => &mut self.out,

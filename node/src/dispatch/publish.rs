@@ -227,7 +227,7 @@ pub(super) async fn spread(node: &Node, published: &[Published]) -> Vec<i64> {
                 if let Answer::Reply(reply) = answer
                     && published[at].is_counted
                 {
-                    counts[at] += integer(reply.copied()).unwrap_or(0);
+                    counts[at] = counts[at].saturating_add(integer(reply.copied()).unwrap_or(0));
                 }
             }
         }

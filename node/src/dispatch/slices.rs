@@ -20,17 +20,32 @@ use super::route::Port;
 use crate::command::string::REPLY_TOO_LARGE;
 
 /// Arguments of a slice, and those above which a command is cut: some milliseconds of work.
-pub const ARGUMENTS_MAX: usize = 1024;
-/// Bytes after which a slice ends, unless it is one key and its value.
+const ARGUMENTS_MAX: usize = 1024;
+/// The same for the first slice of `MGET`, when it is not known yet how long values are.
+const FIRST_READ_MAX: usize = 256;
+/// Bytes after which a slice ends, unless it is one key and its value; and bytes that are copied for its reply, as far as
+/// the slice before tells.
 const SLICE_BYTES: usize = 1 << 20;
 /// Bytes copied into a slice before other tasks of the thread get their turn.
 const COPY_BYTES: usize = 1 << 20;
+
+/// Has a command too many arguments for one slice?
+#[must_use]
+pub fn has_many(spec: &CommandSpec, args: &Args<'_>) -> bool {
+    args.len() - 1 > first_arguments(spec)
+}
+
+fn first_arguments(spec: &CommandSpec) -> usize {
+    if spec.id == CommandId::MGet { FIRST_READ_MAX } else { ARGUMENTS_MAX }
+}
 
 /// How far a command is.
 pub struct Slices {
     spec: &'static CommandSpec,
     width: usize,
     next: usize,
+    /// Most arguments of the next slice.
+    arguments: usize,
     /// Keys of the slice that runs.
     keys: usize,
     total: usize,
@@ -45,7 +60,7 @@ impl Slices {
     #[must_use]
     pub fn of(spec: &'static CommandSpec, args: &Args<'_>, caller: Caller, view: &View) -> Option<Self> {
         let width = if spec.id == CommandId::MSet { 2 } else { 1 };
-        let is_cut = args.len() > ARGUMENTS_MAX
+        let is_cut = has_many(spec, args)
             && caller.port == Port::Client
             && spec.flags.contains(Flags::SPLIT)
             && (args.len() - 1).is_multiple_of(width);
@@ -58,6 +73,7 @@ impl Slices {
             spec,
             width,
             next: 1,
+            arguments: first_arguments(spec),
             keys: 0,
             total: (args.len() - 1) / width,
             sum: 0,
@@ -73,7 +89,7 @@ impl Slices {
         }
         tokio::task::yield_now().await;
         let (start, mut end, mut bytes) = (self.next, self.next, 0);
-        while end < args.len() && end - start < ARGUMENTS_MAX && bytes < SLICE_BYTES {
+        while end < args.len() && end - start < self.arguments && bytes < SLICE_BYTES {
             bytes += (end..end + self.width).map(|at| args[at].len() + 16).sum::<usize>();
             end += self.width;
         }
@@ -98,11 +114,12 @@ impl Slices {
         let header = format!("*{}\r\n", self.keys);
         let is_taken = match self.spec.id {
             CommandId::MGet => slice.after_prefix(header.as_bytes()).is_some_and(|start| {
-                reply.append_part(slice, start, slice.mark());
+                reply.hold_rest(slice, start);
+                self.arguments = (SLICE_BYTES * self.keys / slice.copied().len()).clamp(1, ARGUMENTS_MAX);
                 true
             }),
             CommandId::MSet => slice.copied().starts_with(b"+"),
-            _ => integer(slice.copied()).map(|number| self.sum += number).is_some(),
+            _ => integer(slice.copied()).map(|number| self.sum = self.sum.saturating_add(number)).is_some(),
         };
         if is_taken && reply.len() <= BULK_BYTES_MAX {
             self.has_run = true;
@@ -189,8 +206,19 @@ mod tests {
         let all = format!("*{KEYS}\r\n{}", "$1\r\nx\r\n".repeat(KEYS));
         assert_eq!(run("mget", KEYS, listed).await, Some(all));
         assert_eq!(run("mset", KEYS, |_, _| "+OK\r\n".into()).await.as_deref(), Some("+OK\r\n"));
-        assert_eq!(run("mget", ARGUMENTS_MAX - 1, listed).await, None, "short enough as it is");
+        assert_eq!(run("mget", FIRST_READ_MAX, listed).await, None, "short enough as it is");
         assert_eq!(run("mset", KEYS + 1, |_, _| "+OK\r\n".into()).await, None, "a value is missing");
+    }
+
+    #[tokio::test]
+    async fn long_values_make_short_slices() {
+        let (value, mut counts) = (format!("$16000\r\n{}\r\n", "x".repeat(16_000)), Vec::new());
+        let listed = |_: usize, keys: Vec<String>| {
+            counts.push(keys.len());
+            format!("*{}\r\n{}", keys.len(), value.repeat(keys.len()))
+        };
+        assert!(run("mget", 400, listed).await == Some(format!("*400\r\n{}", value.repeat(400))));
+        assert_eq!(counts, [256, 65, 65, 14]);
     }
 
     #[tokio::test]

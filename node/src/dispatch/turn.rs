@@ -50,6 +50,22 @@ impl Batch {
         }
     }
 
+    /// The same until it `leaves` the line; what has begun by then runs to its end.
+    pub async fn take_turns_until(
+        &mut self,
+        node: &Arc<Node>,
+        input: &[u8],
+        mut leaves: impl Future + Unpin,
+    ) {
+        while let Some(wanted) = self.wanted.take() {
+            tokio::select! {
+                biased;
+                _ = &mut leaves => return,
+                turn = node.store().occupy(wanted.partition) => self.use_turn(node, input, wanted, turn).await,
+            }
+        }
+    }
+
     /// Does something of it stand in line?
     #[must_use]
     pub fn wants_turn(&self) -> bool {
@@ -61,8 +77,13 @@ impl Batch {
     ///
     /// Dropping this leaves an empty batch, and a lengthy command that has begun runs to its end, in its turn.
     pub(super) async fn take_turn(&mut self, node: &Arc<Node>, input: &[u8]) {
-        let Some(Wanted { partition, lengthy }) = self.wanted.take() else { return };
-        let turn = node.store().occupy(partition).await;
+        let Some(wanted) = self.wanted.take() else { return };
+        let turn = node.store().occupy(wanted.partition).await;
+        self.use_turn(node, input, wanted, turn).await;
+    }
+
+    async fn use_turn(&mut self, node: &Arc<Node>, input: &[u8], wanted: Wanted, turn: Turn) {
+        let Wanted { partition, lengthy } = wanted;
         let Some(command) = lengthy else { return self.run_pending(node, input) };
         let is_it = |task: &Task| {
             (task.command, task.partition) == (command, partition) && task.state == TaskState::Pending

@@ -37,7 +37,7 @@ use crate::dispatch::keyless::Asker;
 use crate::dispatch::{Batch, alone, blocking, track};
 use crate::env::Tick;
 use crate::env::random::random;
-use crate::executor::worker_number;
+use crate::executor::{Effort, worker_number};
 use crate::node::Node;
 
 /// Bytes asked from the socket at once.
@@ -49,6 +49,8 @@ const BATCH_COMMANDS: usize = 1024;
 const FIRST_BATCH_COMMANDS: usize = 64;
 /// What the replies of one batch may take, wherever they come from, as far as the batch before tells.
 const BATCH_OUTPUT_BYTES: usize = 16 << 20;
+/// The same of what is copied: all of that at once, when they are put together.
+const BATCH_COPIED_BYTES: usize = 2 << 20;
 /// How long a new client waits for a map that knows this run of the node, and how often it looks.
 const USERS_WAIT: Duration = Duration::from_millis(300);
 const USERS_LOOK: Duration = Duration::from_millis(20);
@@ -161,15 +163,23 @@ impl Connection {
 
     async fn run(mut self: Box<Self>) -> io::Result<()> {
         let seat = Seat::new(&self.node.rounds, worker_number(), Arc::clone(&self.place.client));
-        let mut due = Due::Read;
+        let (mut due, mut effort) = (Due::Read, Effort::default());
         loop {
             match due {
                 Due::Read if self.is_at_rest() => (self, due) = seat.sit(self).await,
                 Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
                 Due::Look => due = if self.is_silent_for_too_long() { Due::End } else { Due::Read },
                 Due::Run if self.place.client.is_killed() => return Ok(()),
-                Due::Run => due = Due::Answer(self.take_batch(self.node.clock().now())),
-                Due::Answer(taken) => due = self.answer(taken).await?,
+                Due::Run => {
+                    let began = self.node.clock().now();
+                    let taken = self.take_batch(began);
+                    effort.add(taken.done_at.since(began));
+                    due = Due::Answer(taken);
+                }
+                Due::Answer(taken) => {
+                    due = self.answer(taken).await?;
+                    effort.rest().await;
+                }
                 Due::Write => due = if self.reply().await? { Due::Read } else { Due::End },
                 Due::End => return Ok(()),
             }
@@ -301,13 +311,15 @@ impl Connection {
                 self.batch.count_error(command, &stats.commands);
             },
         );
+        self.batch.forget_replies();
         self.pace();
     }
 
     /// How many commands the next batch may have: twice as many as the last, unless their replies were large.
     fn pace(&mut self) {
-        let bytes_each = (self.output.len() / self.batch.len().max(1)).max(1);
-        let fitting = BATCH_OUTPUT_BYTES / bytes_each;
+        let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);
+        let copied = fitting(BATCH_COPIED_BYTES, self.output.copied().len());
+        let fitting = fitting(BATCH_OUTPUT_BYTES, self.output.len()).min(copied);
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
     }
 

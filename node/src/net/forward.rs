@@ -119,6 +119,7 @@ impl Pending {
             }
             if channel.pieces.load(Ordering::Relaxed) == seen || clock.now() >= latest {
                 channel.cancel(id);
+                channel.doubted.notify_one();
                 return Err(ForwardError::Unknown);
             }
             left = BETWEEN_PIECES;
@@ -145,6 +146,8 @@ struct Waiting {
 pub struct Channel {
     state: Mutex<State>,
     appended: Notify,
+    /// A batch has had no answer in time.
+    doubted: Notify,
     ids: AtomicU64,
     is_closed: AtomicBool,
     /// How many pieces of long answers, of any batch, have come.
@@ -224,6 +227,7 @@ impl Channel {
             version: reader.version(),
             state: Mutex::default(),
             appended: Notify::new(),
+            doubted: Notify::new(),
             ids: AtomicU64::new(1),
             is_closed: AtomicBool::new(false),
         }
@@ -400,6 +404,10 @@ pub async fn keep_forward(node: Arc<Node>, peer: NodeId, incarnation: Incarnatio
                     _ = write_requests(&node, &channel, &mut writer) => false,
                     _ = &mut replies => true,
                     () = node.until_gone(peer, incarnation) => false,
+                    () = glance::until_mute(&node, &channel) => {
+                        tracing::warn!(?peer, "a node answers nothing that is forwarded: connecting anew");
+                        false
+                    }
                 };
                 node.forwards().close(peer, &channel);
                 // A node that leaves is down in the map before its last answers and its goodbye are here.

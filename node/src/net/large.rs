@@ -108,6 +108,7 @@ impl Connection {
 
     /// Writes replies with long strings in them, which are shared with the store, or were.
     pub(super) async fn write_pieces(&mut self) -> io::Result<()> {
+        let copied = self.output.copied().len();
         let pieces = self.output.take_pieces();
         let (socket, client) = (&mut self.socket, &self.place.client);
         let written = {
@@ -119,9 +120,9 @@ impl Connection {
             };
             let mut write = std::pin::pin!(write);
             loop {
-                // What nobody else has any more, this client alone holds.
+                // What nobody else has any more, this client alone holds; pieces of what was copied share it.
                 let own: usize = pieces.iter().filter(|piece| piece.is_unique()).map(Bytes::len).sum();
-                client.set_buffers(self.input.len(), own);
+                client.set_buffers(self.input.len(), own.max(copied));
                 if let Ok(written) = timeout(COUNT_ANEW, &mut write).await {
                     break written;
                 }

@@ -104,7 +104,7 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
     let (applier, applier_turn) = (Arc::clone(node), turn.clone());
     let mut aside = Aside::begin(node.executor(), move |body| {
         let (node, turn) = (Arc::clone(&applier), applier_turn.clone());
-        async move { apply_frame(&node, sender, &turn, body).await }
+        async move { apply_frame(&node, sender, &turn, body, true).await }
     });
     let mut last = Acknowledged::default();
     let mut was_short = false;
@@ -139,15 +139,15 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
             node.stats.of(worker_number()).add(Counter::ReplicationBytesIn, frame.body.len() as u64);
             match frame.kind {
                 MESSAGES => {
-                    let applying = apply_frame(node, sender, turn, frame.body);
+                    let applying = apply_frame(node, sender, turn, frame.body, false);
                     let applied =
                         with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
                     last.small = applied.told(&mut compared);
                     is_due = true;
                 }
                 // In its order here as well, since nothing before it is under way; and a client waits for it.
-                LARGE_MESSAGES if !aside.is_busy() && is_short_write(&frame.body) => {
-                    let applying = apply_frame(node, sender, turn, frame.body);
+                LARGE_MESSAGES if !aside.is_busy() && is_short_write(node.store(), &frame.body) => {
+                    let applying = apply_frame(node, sender, turn, frame.body, false);
                     let applied =
                         with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
                     last.large = applied.told(&mut compared);
@@ -232,9 +232,16 @@ async fn view_of(node: &Node, epoch: Epoch) -> Result<Arc<View>, &'static str> {
 }
 
 /// Is this frame in the large lane only because it had to follow a larger one, or a chunk, of its partition?
-fn is_short_write(body: &[u8]) -> bool {
+fn is_short_write(store: &Store, body: &[u8]) -> bool {
     let first = body.get(HEADER_BYTES..).map(|mut messages| message::decode(&mut messages));
-    body.len() <= SHORT_BYTES && matches!(first, Some(Ok(first)) if !first.is_streamed())
+    body.len() <= SHORT_BYTES
+        && matches!(first, Some(Ok(first)) if !first.is_streamed() && !is_lengthy(store, &first))
+}
+
+fn is_lengthy(store: &Store, message: &Message<&[u8]>) -> bool {
+    let partition =
+        (usize::from(message.partition) < store.len()).then(|| store.lock_unless_occupied(message.partition));
+    partition.flatten().is_none_or(|partition| replica::is_lengthy(&partition.keyspace, message))
 }
 
 /// Brings nearer what a row of short writes at the front of `messages` will touch; returns the bytes behind them.
@@ -254,7 +261,14 @@ fn warm(store: &Store, view: &View, mut messages: &[u8]) -> usize {
     messages.len()
 }
 
-async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes) -> Result<Applied, String> {
+/// `is_aside`: on the thread that gives way.
+async fn apply_frame(
+    node: &Arc<Node>,
+    sender: NodeId,
+    turn: &Turn,
+    body: Bytes,
+    is_aside: bool,
+) -> Result<Applied, String> {
     let mut input = &body[..];
     let mut compared = Vec::new();
     // One that came in pieces is an allocation of its own.
@@ -287,6 +301,7 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
             source.copy_out(ranges.into_iter()).await;
         }
         let (store, id) = (node.store(), message.partition);
+        let takes_long = !message.is_streamed() && (is_large || is_aside && is_lengthy(store, &message));
         let received = loop {
             let mut receive = |partition: &mut Partition| {
                 let row = view.row(id);
@@ -294,7 +309,7 @@ async fn apply_frame(node: &Arc<Node>, sender: NodeId, turn: &Turn, body: Bytes)
                     replica::receive(partition, node.id(), sender, row, &message, &source, &mut garbage)
                 })
             };
-            let received = if is_large && !message.is_streamed() {
+            let received = if takes_long {
                 store.hold_for_long(store.occupy(id).await, |partition| receive(partition))
             } else {
                 receive(&mut *store.lock_in_turn(id).await)

@@ -149,7 +149,12 @@ impl Link {
     /// Appends one message; returns its place. On a broken link it goes nowhere, and waiting for
     /// it says so.
     pub fn append(&self, message: &Message<&Rope>) -> Place {
-        let is_large = message.is_streamed() || message.size() >= self.large_bytes;
+        self.append_as(message, false)
+    }
+
+    /// The same; one that `is_lengthy` to apply goes as a large one, however short it is.
+    pub fn append_as(&self, message: &Message<&Rope>, is_lengthy: bool) -> Place {
+        let is_large = is_lengthy || message.is_streamed() || message.size() >= self.large_bytes;
         // Before the lock is taken, for which workers wait: the system may take milliseconds to give so much memory.
         let frame = is_large.then(|| written(message));
         let mut outbox = lock(&self.outbox);

@@ -320,12 +320,11 @@ pub fn decode<'a>(input: &mut &'a [u8]) -> Result<Message<&'a [u8]>, Malformed> 
         },
         PASSING => Body::Passing { bytes: take_bytes(input)? },
         COMPARE => Body::Compare { question: u64_of(input)?, path: take_path(input)? },
-        CHUNK => Body::Chunk {
-            from: u64_of(input)?,
-            to: u64_of(input)?,
-            services: take_services(input)?,
-            bytes: take_bytes(input)?,
-        },
+        CHUNK => {
+            let from = u64_of(input)?;
+            let to = Some(u64_of(input)?).filter(|to| from <= *to).ok_or(Malformed)?;
+            Body::Chunk { from, to, services: take_services(input)?, bytes: take_bytes(input)? }
+        }
         PART => {
             let begins = input.try_get_u8().map_err(|_| Malformed)?;
             Body::Part { begins: begins != 0, bytes: take_bytes(input)? }

@@ -14,11 +14,13 @@ fn service(place: u64) -> Service {
 }
 
 #[test]
-fn more_services_than_are_kept_are_refused() {
-    let body = Body::Chunk { from: 1, to: 2, services: vec![service(1); SERVICES_MAX + 1], bytes: &b""[..] };
-    let mut out = Rope::new();
-    Message { partition: 7, era: Epoch(3), body }.encode(&mut out);
-    assert_eq!(decode(&mut &out.into_bytes()[..]), Err(Malformed));
+fn a_chunk_that_ends_before_it_begins_or_has_more_services_than_are_kept_is_refused() {
+    for (to, services) in [(0, 0), (2, SERVICES_MAX + 1)] {
+        let body = Body::Chunk { from: 1, to, services: vec![service(1); services], bytes: &b""[..] };
+        let mut out = Rope::new();
+        Message { partition: 7, era: Epoch(3), body }.encode(&mut out);
+        assert_eq!(decode(&mut &out.into_bytes()[..]), Err(Malformed));
+    }
 }
 
 /// One of each kind.

@@ -142,7 +142,7 @@ impl Primary {
             match &mut copy.stage {
                 Stage::Live { link, sent, .. } => {
                     let body = Body::Effects { first, count: effects.count() as u32, bytes: effects.rope() };
-                    *sent = link.append(&Message { partition, era, body });
+                    *sent = link.append_as(&Message { partition, era, body }, effects.are_lengthy);
                 }
                 Stage::Streaming { link, next, parts } => {
                     let mut passing = Rope::new();
@@ -261,6 +261,11 @@ impl Primary {
                     None => Stage::Streaming { link, next: HashPosition::START, parts: None },
                 };
                 copy.is_required
+            }
+            Stage::Comparing { link, question } if Arc::ptr_eq(link, on) && *question < answer.question => {
+                tracing::warn!(peer = ?node, "a replica answers what it was not asked: connecting anew");
+                on.break_off();
+                false
             }
             // An answer of an earlier question.
             Stage::Unlinked

@@ -10,8 +10,16 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 use super::effect::{Effect, EffectError};
 use super::history::History;
 use super::message::{AHEAD_MAX, Body, Compared, Message, Standing};
+use crate::command::{LENGTHY, search_nanos};
 use crate::env::mistake::{Mistake, makes};
-use crate::store::{Garbage, HashPosition, HashRange, Item, Partition, Role, Source, StringRef, ValueRef};
+use crate::store::xstream::StreamChange;
+use crate::store::{
+    Change, Garbage, HashPosition, HashRange, Item, Keyspace, ListChange, Partition, Role, Source, StringRef,
+    ValueRef,
+};
+
+/// So many effects of one command may take milliseconds.
+const LENGTHY_EFFECTS: u32 = 1000;
 
 /// Why a message was not applied. The link is given up: what it acknowledged would no longer mean
 /// that it was applied.
@@ -133,6 +141,29 @@ pub fn in_order(steps: &[HashPosition], ahead: &[HashPosition]) -> Vec<HashPosit
     places.sort_unstable();
     places.dedup();
     places
+}
+
+/// Would applying it take milliseconds, however short it is?
+#[must_use]
+pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
+    let Body::Effects { count, mut bytes, .. } = message.body else { return false };
+    let nanos = |effect| match effect {
+        Effect::Append { key, tail } => keyspace.edit_bytes(key, |len| len + tail.len()),
+        Effect::Overwrite { key, offset, bytes } => {
+            keyspace.edit_bytes(key, |_| offset.saturating_add(bytes.len()))
+        }
+        Effect::Change { key, change: Change::List(ListChange::RemoveEqual { .. }) } => {
+            keyspace.peek(key, 0).map_or(0, |list| search_nanos(list.value()))
+        }
+        Effect::Change {
+            change: Change::Stream(StreamChange::DestroyGroup { .. } | StreamChange::DeleteConsumer { .. }),
+            ..
+        } => usize::MAX,
+        _ => 0,
+    };
+    let effects = std::iter::from_fn(|| Effect::decode(&mut bytes).ok());
+    count >= LENGTHY_EFFECTS
+        || effects.map(nanos).fold(0, usize::saturating_add) as u128 >= LENGTHY.as_nanos()
 }
 
 /// The strings of the effects in a message, as far as they can be read: the long ones among them may have to be

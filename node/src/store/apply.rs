@@ -87,6 +87,20 @@ impl Keyspace {
         });
     }
 
+    /// Bytes that are copied or made to change a string in place; `end` tells by its length how long it has to be.
+    #[must_use]
+    pub fn edit_bytes(&self, key: &[u8], end: impl Fn(usize) -> usize) -> usize {
+        match self.peek(key, 0).map(|entry| (entry.value(), entry.heap_bytes())) {
+            Some((ValueRef::String(string), room)) => {
+                let (len, end) = (string.len(), end(string.len()));
+                let stays = matches!(string, StringRef::Raw(_)) && end <= room;
+                if stays { end.saturating_sub(len) } else { end.max(len) }
+            }
+            Some(_) => 0,
+            None => end(0),
+        }
+    }
+
     fn edit_string(&mut self, place: Place<'_>, edit: impl FnOnce(&mut Vec<u8>)) {
         if !self.contains(place.key) {
             let empty = Value::String(StringValue::Raw(Vec::new()));

@@ -12,6 +12,8 @@ pub const LARGE_VALUE_BYTES: usize = 64 << 10;
 /// Neither is a string or buffer of so many bytes, since the system takes a while to take it back. Shorter ones are better
 /// free at once: they come and go by the gigabyte, and the next ones use the same memory.
 const LONG_BUFFER_BYTES: usize = 1 << 20;
+/// Of many shorter ones that go together, only so many bytes are freed at once.
+const DROPPED_BYTES_MAX: usize = 16 << 20;
 
 /// Removed content; dropping it may take long.
 #[derive(Default, Debug)]
@@ -23,8 +25,14 @@ pub struct Garbage {
 
 impl FromIterator<Bytes> for Garbage {
     fn from_iter<T: IntoIterator<Item = Bytes>>(buffers: T) -> Self {
-        let mut garbage = Self::default();
-        buffers.into_iter().for_each(|buffer| garbage.add_buffer(buffer));
+        let (mut garbage, mut dropped) = (Self::default(), 0);
+        for buffer in buffers {
+            if buffer.len() >= LONG_BUFFER_BYTES || dropped >= DROPPED_BYTES_MAX {
+                garbage.buffers.push(buffer);
+            } else {
+                dropped += buffer.len();
+            }
+        }
         garbage
     }
 }

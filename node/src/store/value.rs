@@ -8,6 +8,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use korum_protocol::resp::reply::decimal;
+use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::allocator::fitting;
 use super::collection::Collection;
@@ -193,6 +194,30 @@ impl<'a> ValueRef<'a> {
             Self::Stream(stream) => stream.heap_bytes(),
             Self::Set(set) => set.item_bytes() + BESIDE * set.len(),
             Self::SortedSet(set) => set.item_bytes() + 2 * BESIDE * set.len(),
+        }
+    }
+
+    /// Fields, members, items or entries, hidden ones included; a string is one.
+    #[must_use]
+    pub fn items(self) -> usize {
+        match self {
+            Self::String(_) => 1,
+            Self::Hash(hash) => hash.total(),
+            Self::List(list) => list.len(),
+            Self::Stream(stream) => stream.len() as usize,
+            Self::Set(set) => set.len(),
+            Self::SortedSet(set) => set.len(),
+        }
+    }
+
+    /// Bytes that are copied to answer with one of them, on average: long ones of hashes and lists are held.
+    #[must_use]
+    pub fn copied_bytes_each(self) -> usize {
+        let each = |bytes: usize| bytes / self.items().max(1);
+        match self {
+            Self::String(_) | Self::Hash(_) | Self::List(_) => each(self.state_bytes()).min(HELD_BYTES_MIN),
+            Self::Stream(stream) => each(stream.item_bytes()),
+            Self::Set(_) | Self::SortedSet(_) => each(self.state_bytes()),
         }
     }
 

@@ -48,7 +48,9 @@ def steps(client, count):
     yield "nothing", lambda: time.sleep(1)
     yield "SET of 64 MB", lambda: client.call("SET", "big", VALUE)
     yield "GET of it", lambda: client.call("GET", "big")
+    yield "DUMP of it", lambda: client.call("DUMP", "big")
     yield "DEL of it", lambda: client.call("DEL", "big")
+    yield "SETBIT that makes as much", lambda: client.call("SETBIT", "bits", 8 * len(VALUE), 1)
     yield "HSET of such a value", lambda: client.call("HSET", "big", "field", VALUE)
     yield "HGET of it", lambda: client.call("HGET", "big", "field")
     yield "RPUSH of such a value", lambda: client.call("RPUSH", "list", VALUE, "last")
@@ -65,9 +67,14 @@ def steps(client, count):
     yield "DEL of both", lambda: client.call("DEL", "{hash}copy", "{hash}renamed")
     yield "ZADD, 1000 members at a time", lambda: fill("ZADD", "sorted", lambda number: (number * 7919 % count, f"member:{number}"))
     yield "ZRANGE of them", lambda: client.call("ZRANGE", "sorted", 0, -1)
+    yield "the same in a transaction", lambda: [client.call(*words) for words in (["MULTI"], ["ZRANGE", "sorted", 0, -1], ["EXEC"])]
+    yield "ZPOPMIN of 100, a pipeline of 1000", lambda: client.pipeline([["ZPOPMIN", "sorted", 100]] * AT_ONCE)
     yield "ZUNIONSTORE of them", lambda: client.call("ZUNIONSTORE", "{sorted}all", 1, "sorted")
     yield "ZREMRANGEBYRANK of half", lambda: client.call("ZREMRANGEBYRANK", "sorted", 0, count // 2)
     yield "MGET of 10,000 keys", lambda: client.call("MGET", *(f"key:{number}" for number in range(10_000)))
+    yield "SET of as many with 10 KB", lambda: [client.call("SET", f"wide:{number}", VALUE[:10_000]) for number in range(10_000)]
+    yield "MGET of those", lambda: client.call("MGET", *(f"wide:{number}" for number in range(10_000)))
+    yield "SCAN with COUNT of all keys", lambda: client.call("SCAN", 0, "COUNT", count)
     yield "KEYS *", lambda: client.call("KEYS", "*")
     yield "FLUSHALL", lambda: client.call("FLUSHALL")
 

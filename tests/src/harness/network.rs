@@ -1,6 +1,6 @@
 //! The network between the nodes of a test, which can fail: a proxy before each node's peer port.
 //!
-//! For: holding, resetting or delaying what one node sends to another, per direction, without a privilege.
+//! For: holding, resetting, delaying or damaging what one node sends to another, per direction, without a privilege.
 //! Not here: clients' connections, which never fail by themselves; what a fault is (`chaos::fault`).
 //!
 //! A node announces its proxy's port instead of its own (`--announce-peer-port`), so all peers come through it. Who
@@ -62,6 +62,8 @@ struct State {
     nodes: HashMap<String, usize>,
     /// Connections that were dialed, by who dialed whom.
     dials: HashMap<(usize, usize), u64>,
+    /// What the next piece that is damaged contains.
+    damaged: Option<Vec<u8>>,
 }
 
 impl Network {
@@ -126,6 +128,12 @@ impl Network {
     #[must_use]
     pub fn dials(&self, from: usize, to: usize) -> u64 {
         lock(&self.shared.state).dials.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    /// Flips the first bit of the next piece that contains these bytes. On a quiet connection that makes its frame 16 MiB
+    /// longer than it is.
+    pub fn damage(&self, mark: &[u8]) {
+        lock(&self.shared.state).damaged = Some(mark.to_vec());
     }
 
     /// Everything arrives again.
@@ -231,6 +239,10 @@ async fn pump(
         }
         if read == 0 {
             return to.shutdown().await;
+        }
+        let is_marked = |mark: &mut Vec<u8>| piece[..read].windows(mark.len()).any(|bytes| bytes == mark);
+        if lock(&shared.state).damaged.take_if(is_marked).is_some() {
+            piece[0] ^= 1;
         }
         to.write_all(&piece[..read]).await?;
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clap::Args;
 use korum_protocol::id::NodeId;
-use korum_protocol::map::forecast::{Question, forecast};
 use korum_protocol::map::View;
+use korum_protocol::map::forecast::{Question, forecast};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

@@ -3,6 +3,8 @@
 //! For: `BITFIELD` and `BITFIELD_RO`.
 //! Not here: reading and writing bits (`bits`).
 
+use korum_protocol::resp::Args;
+
 use super::bits::Bits;
 use super::{bit_offset, is_short, make_room, overwrite, seen};
 use crate::command::args::{integer, is};
@@ -108,8 +110,7 @@ impl Type {
 }
 
 /// Reads all steps.
-fn parse(call: &Call<'_>) -> Result<Vec<Step>, Stop> {
-    let args = call.args;
+fn parse(args: &Args<'_>) -> Result<Vec<Step>, Stop> {
     let (mut steps, mut overflow, mut index) = (Vec::new(), Overflow::Wrap, 2);
     while let Some(word) = args.get(index) {
         let left = args.len() - index - 1;
@@ -141,7 +142,7 @@ fn parse(call: &Call<'_>) -> Result<Vec<Step>, Stop> {
 /// `BITFIELD key [GET type offset] [SET type offset value] [INCRBY type offset increment] [OVERFLOW WRAP|SAT|FAIL] …`
 pub fn bitfield(call: &mut Call<'_>) {
     call.answer(|call| {
-        let steps = parse(call)?;
+        let steps = parse(&call.args)?;
         run(call, &steps)
     });
 }
@@ -149,7 +150,7 @@ pub fn bitfield(call: &mut Call<'_>) {
 /// `BITFIELD_RO key [GET type offset] …`
 pub fn bitfield_ro(call: &mut Call<'_>) {
     call.answer(|call| {
-        let steps = parse(call)?;
+        let steps = parse(&call.args)?;
         if steps.iter().any(|step| !matches!(step.what, What::Get)) {
             return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
         }
@@ -157,10 +158,19 @@ pub fn bitfield_ro(call: &mut Call<'_>) {
     });
 }
 
+/// The last byte that `BITFIELD` writes to.
+pub(super) fn last_written(args: &Args<'_>) -> Option<usize> {
+    last_of(&parse(args).ok()?)
+}
+
+fn last_of(steps: &[Step]) -> Option<usize> {
+    let writes = steps.iter().filter(|step| !matches!(step.what, What::Get));
+    writes.map(|step| (step.offset + step.kind.width as usize - 1) / 8).max()
+}
+
 fn run(call: &mut Call<'_>, steps: &[Step]) -> Result<(), Stop> {
     let place = call.place(1);
-    let writes = steps.iter().filter(|step| !matches!(step.what, What::Get));
-    let mut is_changed = match writes.map(|step| (step.offset + step.kind.width as usize - 1) / 8).max() {
+    let mut is_changed = match last_of(steps) {
         Some(last) => {
             let found = seen(call, place, last)?;
             make_room(call, place, last, found);

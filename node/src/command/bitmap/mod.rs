@@ -3,6 +3,7 @@
 //! For: single bits, counting and finding them, combining strings. The first bit is the highest of the first byte.
 //! Next: `field` reads and writes integers of any width, `bits` looks at bits without a key.
 
+use korum_protocol::command::CommandId;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
@@ -32,6 +33,15 @@ fn bit_offset(argument: &[u8], width: Option<u32>) -> Result<usize, Stop> {
         .and_then(|offset| usize::try_from(offset).ok())
         .filter(|offset| *offset <= 8 * BULK_BYTES_MAX - bits as usize)
         .ok_or("ERR bit offset is not an integer or out of range".into())
+}
+
+/// Bytes that a string has at least after `SETBIT` or `BITFIELD`.
+pub(super) fn end_of(id: CommandId, args: &Args<'_>) -> usize {
+    let last = match id {
+        CommandId::SetBit => bit_offset(&args[2], None).ok().map(|offset| offset / 8),
+        _ => field::last_written(args),
+    };
+    last.map_or(0, |last| last + 1)
 }
 
 /// Makes the string of a key, or a new one, long enough for the byte `last`, and one that is changed in place.

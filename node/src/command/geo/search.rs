@@ -3,6 +3,8 @@
 //! For: `GEOSEARCH`, `GEORADIUS` and their kin: options, order, answers, destinations.
 //! Not here: the area (`area`).
 
+use korum_protocol::resp::ReplyWriter;
+
 use super::area::{Area, Shape};
 use super::cell::{Cell, Position};
 use super::{distance_text, position, reply_position, unit};
@@ -12,6 +14,9 @@ use crate::command::sorted_set::range::store as store_set;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::keyspace::Place;
 use crate::store::{Score, SortedSet, SortedSetRef};
+
+/// In a smaller set it is not worth counting which places lie near.
+const COUNTED_MIN: usize = 4096;
 
 /// Which command it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +42,7 @@ enum Order {
 
 /// What is asked for.
 #[derive(Default)]
-struct Request<'a> {
+struct Request {
     center: Option<Position>,
     /// How the center was given by an option.
     from: Option<Origin>,
@@ -50,13 +55,14 @@ struct Request<'a> {
     order: Option<Order>,
     count: Option<usize>,
     any: bool,
-    target: Option<Place<'a>>,
+    /// The argument that names where it is stored.
+    target: Option<usize>,
     stores_distances: bool,
 }
 
 /// A place that was found.
-struct Found {
-    member: Box<[u8]>,
+struct Found<'s> {
+    member: &'s [u8],
     score: Score,
     position: Position,
     /// Meters.
@@ -111,15 +117,15 @@ fn sizes<const N: usize>(
     Ok((sizes.map(|size| size * meters), meters))
 }
 
-impl<'a> Request<'a> {
+impl Request {
     /// Reads the arguments; the set is looked at only to find a member in it.
-    fn parse(call: &mut Call<'a>, kind: Kind, key: Place<'_>) -> Result<Self, Stop> {
+    fn parse(call: &mut Call<'_>, kind: Kind, key: Place<'_>) -> Result<Self, Stop> {
         let mut request = Self { unit: 1.0, ..Self::default() };
         let has_set = call.read_collection::<SortedSet>(key)?.is_some();
         let first = match kind {
             Kind::Search => 2,
             Kind::SearchStore => {
-                request.target = Some(call.place(1));
+                request.target = Some(1);
                 3
             }
             Kind::Radius { by_member: false, .. } => {
@@ -160,7 +166,7 @@ impl<'a> Request<'a> {
     /// Takes the option at `index`; how many arguments it has.
     fn take_option(
         &mut self,
-        call: &mut Call<'a>,
+        call: &mut Call<'_>,
         kind: Kind,
         (key, has_set): (Place<'_>, bool),
         index: usize,
@@ -186,7 +192,7 @@ impl<'a> Request<'a> {
             self.count = Some(count.ok_or("ERR COUNT must be > 0")?);
             return Ok(2);
         } else if may_store && (is(option, "store") || is(option, "storedist")) && left >= 1 {
-            self.target = Some(call.place(index + 1));
+            self.target = Some(index + 1);
             self.stores_distances = is(option, "storedist");
             return Ok(2);
         } else if searches && is(option, "frommember") && left >= 1 && self.from != Some(Origin::Position) {
@@ -249,16 +255,29 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
+    fn area(&self) -> Option<Area> {
+        self.center.zip(self.shape).map(|(center, shape)| Area { center, shape })
+    }
+
+    /// How many places of a set have to be looked at, at most.
+    fn candidates(&self, set: SortedSetRef<'_>) -> usize {
+        if set.len() < COUNTED_MIN {
+            return set.len();
+        }
+        let before = |limit: Score| set.count_by_score(|score| score < limit);
+        let cells = self.area().into_iter().flat_map(|area| area.cells());
+        cells.map(|cell| before(cell.next_score()) - before(cell.first_score())).sum()
+    }
+
     /// What is to be found in a set, in order.
-    fn find(&self, set: SortedSetRef<'_>) -> Vec<Found> {
-        let Some((center, shape)) = self.center.zip(self.shape) else { return Vec::new() };
-        let area = Area { center, shape };
+    fn find<'s>(&self, set: Option<SortedSetRef<'s>>) -> Vec<Found<'s>> {
+        let Some((area, set)) = self.area().zip(set) else { return Vec::new() };
         let limit = self.count.filter(|_| self.any).unwrap_or(usize::MAX);
         let places = area.cells().into_iter().flat_map(|cell| places_in(set, cell));
         let inside = places.filter_map(|(member, score)| {
             let position = Position::of(score);
             let distance = area.distance(position)?;
-            Some(Found { member: member.into(), score, position, distance })
+            Some(Found { member, score, position, distance })
         });
         let mut found: Vec<_> = inside.take(limit).collect();
         // A number without an order means the nearest.
@@ -284,28 +303,28 @@ fn search(call: &mut Call<'_>, kind: Kind) {
     call.answer(|call| {
         let key = call.place(if kind == Kind::SearchStore { 2 } else { 1 });
         let request = Request::parse(call, kind, key)?;
-        let found = call.read_collection::<SortedSet>(key)?.map_or_else(Vec::new, |set| request.find(set));
-        match request.target {
-            Some(target) => {
-                let event = if kind == Kind::SearchStore { "geosearchstore" } else { "georadiusstore" };
-                store(call, &request, target, &found, event);
-            }
-            None => answer(call, &request, &found),
+        if let Some(target) = request.target {
+            let event = if kind == Kind::SearchStore { "geosearchstore" } else { "georadiusstore" };
+            let set = to_set(&request, &request.find(call.read_collection::<SortedSet>(key)?));
+            store_set(call, call.place(target), set, event);
+        } else {
+            let set = call.read_whole::<SortedSet>(key)?;
+            let candidates = set.found.map_or(0, |set| request.candidates(set));
+            set.answer(candidates, move |set, reply| answer(reply, &request, &request.find(set)));
         }
         Ok(())
     });
 }
 
-fn answer(call: &mut Call<'_>, request: &Request<'_>, found: &[Found]) {
+fn answer(reply: &mut ReplyWriter<'_>, request: &Request, found: &[Found<'_>]) {
     let options = [request.with_distance, request.with_score, request.with_position];
     let options = options.into_iter().filter(|is_set| *is_set).count();
-    let reply = &mut call.reply;
     reply.array(found.len());
     for place in found {
         if options > 0 {
             reply.array(1 + options);
         }
-        reply.bulk(&place.member);
+        reply.bulk(place.member);
         if request.with_distance {
             reply.bulk(distance_text(place.distance / request.unit).as_bytes());
         }
@@ -318,17 +337,10 @@ fn answer(call: &mut Call<'_>, request: &Request<'_>, found: &[Found]) {
     }
 }
 
-fn store(
-    call: &mut Call<'_>,
-    request: &Request<'_>,
-    target: Place<'_>,
-    found: &[Found],
-    event: &'static str,
-) {
-    let score = |place: &Found| {
+fn to_set(request: &Request, found: &[Found<'_>]) -> SortedSet {
+    let score = |place: &Found<'_>| {
         let distance = Score::new(place.distance / request.unit).unwrap_or_default();
         if request.stores_distances { distance } else { place.score }
     };
-    let set: SortedSet = found.iter().map(|place| (&place.member[..], score(place))).collect();
-    store_set(call, target, set, event);
+    found.iter().map(|place| (place.member, score(place))).collect()
 }

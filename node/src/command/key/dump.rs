@@ -3,9 +3,9 @@
 use super::rdb;
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
-use crate::store::Classes;
 use crate::store::garbage::LARGE_VALUE_BYTES;
 use crate::store::keyspace::seconds;
+use crate::store::{Classes, StringValue, Value, ValueRef};
 
 /// Latest deadline, Unix ms: answers are signed.
 const DEADLINE_MAX: u64 = i64::MAX as u64;
@@ -17,10 +17,19 @@ pub fn dump(call: &mut Call<'_>) {
     let Some(entry) = call.looks.read(call.keyspace, place, call.now_ms, call.effects) else {
         return call.reply.null();
     };
-    let is_put_off = call.later.is_some() && entry.heap_bytes() >= LARGE_VALUE_BYTES;
-    match is_put_off.then(|| entry.value().shared()).flatten() {
-        Some(value) => call.put_off(move |reply| reply.bulk(&rdb::dump(value.as_ref()))),
-        None => call.reply.bulk(&rdb::dump(entry.value())),
+    if call.later.is_some() && entry.heap_bytes() >= LARGE_VALUE_BYTES {
+        let shared = match entry.value() {
+            ValueRef::String(_) => {
+                call.keyspace.share(place).map(|bytes| Value::String(StringValue::Bytes(bytes)))
+            }
+            value => value.shared(),
+        };
+        if let Some(value) = shared {
+            return call.put_off(move |reply| reply.bulk(&rdb::dump(value.as_ref())));
+        }
+    }
+    if let Some(entry) = call.keyspace.peek(place.key, 0) {
+        call.reply.bulk(&rdb::dump(entry.value()));
     }
 }
 

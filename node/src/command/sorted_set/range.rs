@@ -24,8 +24,20 @@ struct Kind {
 }
 
 impl Kind {
-    const fn fixed(by: By, downwards: bool) -> Self {
-        Self { by: Some(by), downwards: Some(downwards), key: 1 }
+    fn of(id: CommandId) -> Option<Self> {
+        use CommandId::*;
+        let fixed = |by, downwards| Self { by: Some(by), downwards: Some(downwards), key: 1 };
+        Some(match id {
+            ZRange => Self { by: None, downwards: None, key: 1 },
+            ZRangeStore => Self { by: None, downwards: None, key: 2 },
+            ZRemRangeByRank => fixed(By::Place, false),
+            ZRevRange => fixed(By::Place, true),
+            ZRangeByScore | ZRemRangeByScore => fixed(By::Score, false),
+            ZRevRangeByScore => fixed(By::Score, true),
+            ZRangeByLex | ZRemRangeByLex => fixed(By::Name, false),
+            ZRevRangeByLex => fixed(By::Name, true),
+            _ => return None,
+        })
     }
 }
 
@@ -40,16 +52,17 @@ struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Reads the options and then the ends, which stand behind the key.
-    fn parse(call: &Call<'a>, kind: Kind) -> Result<Self, Stop> {
+    fn parse(args: &Args<'a>, id: CommandId) -> Result<Self, Stop> {
+        let kind = Kind::of(id).ok_or(SYNTAX_ERROR)?;
         let stores = kind.key > 1;
         let (mut by, mut downwards, mut with_scores) = (kind.by, kind.downwards, false);
         let (mut offset, mut limit) = (0, -1);
         let mut index = kind.key + 3;
-        while let Some(option) = call.args.get(index) {
+        while let Some(option) = args.get(index) {
             if !stores && is(option, "withscores") {
                 with_scores = true;
             } else if is(option, "limit")
-                && let Some((from, count)) = call.args.get(index + 1).zip(call.args.get(index + 2))
+                && let Some((from, count)) = args.get(index + 1).zip(args.get(index + 2))
             {
                 (offset, limit) = (integer(from)?, integer(count)?);
                 index += 2;
@@ -74,7 +87,7 @@ impl<'a> Request<'a> {
         if with_scores && by == By::Name {
             return Err("ERR syntax error, WITHSCORES not supported in combination with BYLEX".into());
         }
-        let (first, second) = (call.arg(kind.key + 1), call.arg(kind.key + 2));
+        let (first, second) = args.get(kind.key + 1).zip(args.get(kind.key + 2)).ok_or(SYNTAX_ERROR)?;
         // Read downwards, the higher end comes first.
         let is_swapped = downwards && by != By::Place;
         let (low, high) = if is_swapped { (second, first) } else { (first, second) };
@@ -102,37 +115,37 @@ impl<'a> Request<'a> {
 
 /// `ZRANGE key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`
 pub fn zrange(call: &mut Call<'_>) {
-    answer(call, Kind { by: None, downwards: None, key: 1 });
+    answer(call, CommandId::ZRange);
 }
 
 /// `ZREVRANGE key start stop [WITHSCORES]`
 pub fn zrevrange(call: &mut Call<'_>) {
-    answer(call, Kind::fixed(By::Place, true));
+    answer(call, CommandId::ZRevRange);
 }
 
 /// `ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]`
 pub fn zrangebyscore(call: &mut Call<'_>) {
-    answer(call, Kind::fixed(By::Score, false));
+    answer(call, CommandId::ZRangeByScore);
 }
 
 /// `ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]`
 pub fn zrevrangebyscore(call: &mut Call<'_>) {
-    answer(call, Kind::fixed(By::Score, true));
+    answer(call, CommandId::ZRevRangeByScore);
 }
 
 /// `ZRANGEBYLEX key min max [LIMIT offset count]`
 pub fn zrangebylex(call: &mut Call<'_>) {
-    answer(call, Kind::fixed(By::Name, false));
+    answer(call, CommandId::ZRangeByLex);
 }
 
 /// `ZREVRANGEBYLEX key max min [LIMIT offset count]`
 pub fn zrevrangebylex(call: &mut Call<'_>) {
-    answer(call, Kind::fixed(By::Name, true));
+    answer(call, CommandId::ZRevRangeByLex);
 }
 
-fn answer(call: &mut Call<'_>, kind: Kind) {
+fn answer(call: &mut Call<'_>, id: CommandId) {
     call.answer(|call| {
-        let request = Request::parse(call, kind)?;
+        let request = Request::parse(&call.args, id)?;
         let (place, downwards, with_scores) = (call.place(1), request.downwards, request.with_scores);
         let set = call.read_whole::<SortedSet>(place)?;
         let ranks = set.found.map_or(0..0, |set| request.ranks(set));
@@ -156,7 +169,7 @@ fn walk(set: SortedSetRef<'_>, ranks: Range<usize>, downwards: bool) -> impl Ite
 /// `ZRANGESTORE destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
 pub fn zrangestore(call: &mut Call<'_>) {
     call.answer(|call| {
-        let request = Request::parse(call, Kind { by: None, downwards: None, key: 2 })?;
+        let request = Request::parse(&call.args, CommandId::ZRangeStore)?;
         let source = call.place(2);
         let set = call.read_collection::<SortedSet>(source)?;
         let found = set.map(|set| walk(set, request.ranks(set), false).collect::<SortedSet>());
@@ -215,14 +228,9 @@ pub fn zremrangebylex(call: &mut Call<'_>) {
     remove_range(call, By::Name, "zremrangebylex");
 }
 
-/// How many members one of these three commands would remove from this set.
-pub(in crate::command) fn removed_by(id: CommandId, args: &Args<'_>, set: SortedSetRef<'_>) -> usize {
-    let by = match id {
-        CommandId::ZRemRangeByRank => By::Place,
-        CommandId::ZRemRangeByScore => By::Score,
-        _ => By::Name,
-    };
-    Bounds::parse(by, &args[2], &args[3]).map_or(0, |bounds| bounds.ranks(set, false).len())
+/// How many members of this set a command would read, store or remove.
+pub(in crate::command) fn members_of(id: CommandId, args: &Args<'_>, set: SortedSetRef<'_>) -> usize {
+    Request::parse(args, id).map_or(0, |request| request.ranks(set).len())
 }
 
 fn remove_range(call: &mut Call<'_>, by: By, event: &'static str) {

@@ -17,6 +17,7 @@ use crate::store::{Change, Classes, Collection, Stream};
 mod add;
 mod claim;
 mod edit;
+mod extent;
 mod fixed;
 mod group;
 mod ids;
@@ -31,6 +32,7 @@ mod trim;
 pub use add::xadd;
 pub use claim::{xautoclaim, xclaim};
 pub use edit::{xdel, xsetid};
+pub(super) use extent::entries_of;
 pub use fixed::fixed_request;
 pub use group::{
     GROUP_HELP, xgroup_create, xgroup_createconsumer, xgroup_delconsumer, xgroup_destroy, xgroup_setid,

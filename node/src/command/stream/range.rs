@@ -50,8 +50,8 @@ fn range(call: &mut Call<'_>, is_back: bool) {
             }
             Some(_) => 0,
         };
-        let most =
-            stream.found.filter(|_| count == 0).map_or(count, |stream| stream.most_between(start, end));
+        let limit = if count == 0 { usize::MAX } else { count };
+        let most = stream.found.map_or(0, |stream| stream.most_between(start, end, limit));
         let share = |stream: &Stream| Some(stream.excerpt(start, end));
         stream.answer_from(most, share, move |stream, reply| match stream {
             None => reply.array(0),

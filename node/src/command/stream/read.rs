@@ -32,9 +32,9 @@ pub fn may_wait(args: &Args<'_>, is_group: bool) -> bool {
 /// What such a command asks for.
 pub(super) struct Request<'a> {
     /// Most entries of each stream; 0: all.
-    count: usize,
+    pub(super) count: usize,
     /// Group and consumer.
-    group: Option<(&'a [u8], &'a [u8])>,
+    pub(super) group: Option<(&'a [u8], &'a [u8])>,
     no_ack: bool,
     /// It may wait until there is something.
     blocks: bool,

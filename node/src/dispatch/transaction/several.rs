@@ -358,7 +358,7 @@ fn joined(id: CommandId, parts: &[(usize, Vec<usize>)], replies: &[Bytes], calle
             writer.array(values.len());
             values.iter().for_each(|(_, value)| out.put_slice(value));
         }
-        _ => writer.integer(replies.iter().filter_map(|reply| integer(reply)).sum()),
+        _ => writer.integer(replies.iter().filter_map(|reply| integer(reply)).fold(0, i64::saturating_add)),
     }
     out.freeze()
 }

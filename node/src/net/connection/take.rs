@@ -117,6 +117,7 @@ impl Connection {
             && self.batch.task_count() < BATCH_TASKS
             && self.batch.reply_bytes() < BATCH_REPLY_BYTES
             && !self.batch.is_closed()
+            && !self.batch.is_tired(&self.node)
         {
             let caller = self.session.caller(consistency);
             if is_plain && ahead.is_empty() && self.takes_short_rows() && self.batch.takes_short_rows(caller)
@@ -254,7 +255,7 @@ impl Connection {
             {
                 Fate::Left(After::Alone(spec, length))
             }
-            Ok(spec) if length >= LARGE_REQUEST_BYTES || args.len() > slices::ARGUMENTS_MAX => {
+            Ok(spec) if length >= LARGE_REQUEST_BYTES || slices::has_many(spec, args) => {
                 Fate::Left(After::Large(spec, length))
             }
             Ok(spec) => {

@@ -1,6 +1,6 @@
 //! Glances at other nodes (`dispatch::glance`).
 //!
-//! For: both ends of one on a forward connection.
+//! For: both ends of one on a forward connection, and finding out by one whether that still carries anything.
 //! Not here: whose keys it carries, and how long it is waited for (`net::connection::relay`).
 
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use korum_protocol::rope::Rope;
 use tokio::sync::oneshot;
 
 use super::answers::encode_one;
-use super::{Answer, Forwards, GLANCE, Outcome};
+use super::{Answer, Channel, Forwards, GLANCE, Outcome};
 use crate::dispatch::glance::{self, Glancer};
 use crate::node::Node;
 
@@ -39,6 +39,20 @@ impl Glance {
             Answer::Reply(sights) => Some(sights.into_bytes()),
             Answer::NotExecuted | Answer::Unknown => None,
         })
+    }
+}
+
+/// Returns when a batch has had no answer in time, and then a glance at no key has none either, which waits for no partition
+/// and no copy. A damaged length does that: the rest of its frame never comes, and so no checksum is compared.
+pub(super) async fn until_mute(node: &Node, channel: &Channel) {
+    loop {
+        channel.doubted.notified().await;
+        let asked = (channel.version >= GLANCE_SINCE).then(|| channel.ask(GLANCE, &[], Rope::new(), 1));
+        if let Some((_, sights)) = asked.flatten()
+            && tokio::time::timeout(node.config().limits.request_timeout, sights).await.is_err()
+        {
+            return;
+        }
     }
 }
 

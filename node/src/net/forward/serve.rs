@@ -22,6 +22,7 @@ use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::glance::Glancer;
 use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
+use crate::executor::Effort;
 use crate::node::Node;
 use crate::store::{Garbage, Source};
 
@@ -50,7 +51,9 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
         let mut spare: Option<Batch> = None;
         let mut glancer = Glancer::default();
         let parkings = Parkings::new(&node, peer_node, &replies);
+        let mut effort = Effort::default();
         loop {
+            effort.rest().await;
             let frame = match reader.buffered() {
                 Ok(None) => tokio::select! {
                     biased;
@@ -87,6 +90,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
             let requests = if batch.is_closed() { body.slice(HEAD_BYTES..) } else { Bytes::new() };
             node.discard(Some(body).filter(|body| body.len() > PIECE_BYTES).into_iter().collect::<Garbage>());
             batch.count_looks(&node);
+            effort.add(batch.effort());
             if !batch.is_closed() && batch.is_settled(&node, node.clock().now()) {
                 for body in encode_batch(id, &batch) {
                     replies.send(body).await.map_err(|error| error.to_string())?;
@@ -226,7 +230,8 @@ async fn run_frame(
                 }
                 let view = node.view_guard();
                 batch.open(range, caller);
-                hands_back |= batch.reply_bytes() >= REPLIES_BYTES_MAX || batch.is_closed();
+                hands_back |=
+                    batch.reply_bytes() >= REPLIES_BYTES_MAX || batch.is_closed() || batch.is_tired(node);
                 if !hands_back {
                     let spec = resolve(&args);
                     let measure = match &spec {
@@ -236,7 +241,7 @@ async fn run_frame(
                     batch.run_forwarded(node, &view, &spec, &args, caller);
                     if !batch.is_put_off() {
                         let whose = || ("forwarded".to_owned(), String::new());
-                        let _ = measure.end(node, &args, || spec.ok(), whose);
+                        batch.took(measure.end(node, &args, || spec.ok(), whose));
                     }
                     hands_back = batch.is_handed_back();
                 } else {

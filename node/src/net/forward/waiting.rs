@@ -148,16 +148,12 @@ impl Parkings {
             let (_stays, leaves) = oneshot::channel();
             lock(&desk.places).insert(id, Place::Line { _stays });
             tokio::spawn(async move {
-                tokio::select! {
-                    biased;
-                    _ = leaves => {}
-                    () = batch.take_turns(&desk.node, &body, None) => {}
-                }
-                lock(&desk.places).remove(&id);
-                desk.conclude(id, caller, batch);
+                batch.take_turns_until(&desk.node, &body, leaves).await;
+                let is_cancelled = lock(&desk.places).remove(&id).is_none();
+                desk.conclude(id, caller, batch, is_cancelled);
             });
         } else {
-            desk.conclude(id, caller, batch);
+            desk.conclude(id, caller, batch, false);
         }
         Ok(())
     }
@@ -201,12 +197,18 @@ impl Drop for Parkings {
 }
 
 impl Desk {
-    /// A command has met its partition or left the line, with no await since, for none that may wait is lengthy: who cancels it from now
-    /// on finds its place.
-    fn conclude(self, id: u64, caller: Caller, batch: Box<Batch>) {
+    /// A command has met its partition or left the line: who cancels it from now on finds its place. One that was lengthy
+    /// may have been cancelled while it ran.
+    fn conclude(self, id: u64, caller: Caller, batch: Box<Batch>, is_cancelled: bool) {
         let attempt = Attempt::of(&self.node, batch, caller);
-        if let Attempt::Parked(Parked { partition, era, ticket, .. }) = attempt {
-            lock(&self.places).insert(id, Place::Queue(partition, era, ticket));
+        match attempt {
+            Attempt::Parked(Parked { partition, era, ticket, .. }) if is_cancelled => {
+                unpark(&self.node, partition, era, ticket);
+            }
+            Attempt::Parked(Parked { partition, era, ticket, .. }) => {
+                lock(&self.places).insert(id, Place::Queue(partition, era, ticket));
+            }
+            Attempt::Executed(_) | Attempt::ServedBefore => {}
         }
         tokio::spawn(async move {
             match attempt {

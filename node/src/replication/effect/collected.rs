@@ -28,6 +28,8 @@ pub struct Effects {
     rope: Rope,
     items: SmallVec<[Item; 2]>,
     garbage: Garbage,
+    /// The command is lengthy, so applying them may be.
+    pub are_lengthy: bool,
     /// What is told to those who listen to events of keys.
     pub notices: Notices,
 }
@@ -55,7 +57,7 @@ impl Effects {
     #[inline]
     pub fn begin(&mut self, recording: bool, is_tracked: bool) {
         self.clear();
-        (self.recording, self.read_only) = (recording, false);
+        (self.recording, self.read_only, self.are_lengthy) = (recording, false, false);
         self.notices.track(is_tracked);
     }
 

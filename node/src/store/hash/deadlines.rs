@@ -82,8 +82,10 @@ impl Deadlines {
 
     /// Hides the fields whose deadline lies before `now_ms`, and no other.
     pub fn hide(&mut self, now_ms: u64) {
+        let (earlier, later) = (self.now_ms.min(now_ms), self.now_ms.max(now_ms));
+        let between = self.by_time.range((earlier, Arc::default())..(later, Arc::default())).count();
+        self.hidden = if now_ms > self.now_ms { self.hidden + between } else { self.hidden - between };
         self.now_ms = now_ms;
-        self.hidden = self.due(now_ms).count();
     }
 
     /// The fields whose deadline lies before `now_ms`, the earliest first.

@@ -59,11 +59,11 @@ impl Collection for Stream {
         self
     }
 
-    /// Its groups are copied; see [`Stream::excerpt`].
     fn count(found: &Self) -> usize {
         found.len() as usize
     }
 
+    /// Its groups would be copied; see [`Stream::excerpt`].
     fn shared(_: &Self) -> Option<Self> {
         None
     }
@@ -174,10 +174,18 @@ impl Stream {
             .map(|(first, block)| (first, &**block))
     }
 
-    /// No fewer entries than there are from `start` to `end`, and hardly more than are in as many full blocks.
+    /// No fewer entries than there are from `start` to `end`, and hardly more than are in as many full blocks; or
+    /// `limit`, if that is less.
     #[must_use]
-    pub fn most_between(&self, start: StreamId, end: StreamId) -> usize {
-        self.blocks_of(start, end).map(|(_, block)| usize::from(block.len)).sum()
+    pub fn most_between(&self, start: StreamId, end: StreamId, limit: usize) -> usize {
+        let mut lengths = self.blocks_of(start, end).map(|(_, block)| usize::from(block.len));
+        lengths.try_fold(0, |sum, length| Some(sum + length).filter(|sum| *sum < limit)).unwrap_or(limit)
+    }
+
+    /// Bytes of all entries.
+    #[must_use]
+    pub fn item_bytes(&self) -> usize {
+        self.block_bytes
     }
 
     /// What [`Self::range`] and [`Self::range_back`] need from `start` to `end`, to be read while others change the rest.

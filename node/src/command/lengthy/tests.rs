@@ -1,0 +1,155 @@
+use korum_protocol::resp::request::RequestParser;
+
+use super::*;
+use crate::command::testing::Bench;
+use crate::command::unit::UnitWriter;
+
+/// So many items, and so many bytes, are lengthy.
+const MANY: usize = 8192;
+const LONG: usize = 2 << 20;
+
+fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
+    let start = |word: &str| word.as_ptr().addr() - line.as_ptr().addr();
+    let ranges: Vec<_> = line.split(' ').map(|word| start(word)..start(word) + word.len()).collect();
+    let args = &Args::new(line.as_bytes(), &ranges);
+    let (keyspace, spec) = (&bench.keyspace, resolve(args).unwrap());
+    let names = &Names::new(&keyspace.databases, bench.database, false);
+    Prospect { spec, args, names, keyspace, is_followed }.time() >= LENGTHY
+}
+
+/// Of each pair the first is lengthy, and the second is not.
+fn assert_pairs(bench: &Bench, pairs: &[(&str, &str)]) {
+    for (lengthy, quick) in pairs {
+        assert!(is_lengthy(bench, lengthy, true), "{lengthy:.60}");
+        assert!(!is_lengthy(bench, quick, true), "{quick:.60}");
+    }
+}
+
+fn numbers(count: usize, times: usize) -> String {
+    (1..=count).map(|item| format!(" {item}").repeat(times)).collect()
+}
+
+fn bench() -> Bench {
+    let mut bench = Bench::new();
+    bench.database = 3;
+    bench
+}
+
+#[test]
+fn it_depends_on_what_a_command_touches_of_a_large_value() {
+    let (mut bench, long, pairs) = (bench(), "v".repeat(LONG), numbers(MANY, 2));
+    for line in [
+        format!("zadd z{pairs}"),
+        format!("hset h{pairs}"),
+        format!("hset ending{pairs}"),
+        format!("rpush l{}", numbers(MANY, 25)),
+        format!("sadd long {long}"),
+        format!("xadd x 1 f {long}"),
+    ] {
+        assert!(is_lengthy(&bench, &line, false), "{line:.20}");
+        bench.words(&line);
+    }
+    for line in [
+        format!("set s {long}"),
+        format!("hset one f {long}"),
+        format!("rpush single {long}"),
+        "zadd few 1 a".into(),
+    ] {
+        assert!(!is_lengthy(&bench, &line, true), "{line:.20}");
+        bench.words(&line);
+    }
+    bench.words("hexpire ending 99 fields 1 7");
+    assert_pairs(
+        &bench,
+        &[
+            ("rename h other", "rename s other"),
+            ("copy z other", "copy few z replace"),
+            ("zunionstore to 2 few z", "zunionstore to 2 few none"),
+            ("zrangestore to z 0 -1", "zrangestore z z 0 10"),
+            ("bitcount s", "bitcount none"),
+            ("spop long", "zpopmin z"),
+            ("zpopmax z 2000", "zpopmax few 9999"),
+            ("zmpop 2 none z min count 2000", "zmpop 1 z min count 10"),
+            ("lpop l 9999", "lpop single"),
+            ("lrem l 0 7", "lrem single 0 7"),
+            ("zremrangebyscore z -inf +inf", "zremrangebyscore z -inf 10"),
+            ("zremrangebyrank z 0 -1", "zremrangebyrank z wrong -1"),
+            ("hgetall ending", "hgetall h"),
+            ("hscan ending 0 count 9999", "hscan ending 0"),
+            ("hrandfield ending -9223372036854775807", "hrandfield ending"),
+            ("dump x", "dump z"),
+            ("debug object h", "debug object few"),
+            ("georadius z 0 0 1 km store to", "georadius z 0 0 1 km"),
+            (&format!("hmget h{pairs}"), "hmget one f"),
+            (&format!("mget{}", numbers(100, 1)), "mget s"),
+        ],
+    );
+    assert!(!is_lengthy(&bench, "rename h other", false), "without copies only a name changes");
+}
+
+#[test]
+fn a_string_is_changed_quickly_only_where_it_has_room() {
+    let (mut bench, long) = (bench(), "v".repeat(LONG));
+    assert_pairs(
+        &bench,
+        &[
+            ("setbit none 99000000 1", "setbit none 99 1"),
+            ("setrange none 9000000 a", "setrange none -1 a"),
+            ("bitfield none set u8 #9000000 1", "bitfield none get u8 #9000000"),
+        ],
+    );
+    for line in [format!("set s {long}"), format!("append edited {long}"), "append edited more".into()] {
+        bench.words(&line);
+    }
+    assert_pairs(
+        &bench,
+        &[("append s more", "append edited more"), ("setrange edited 5000000 a", "setbit edited 16000000 1")],
+    );
+}
+
+#[test]
+fn of_a_stream_counts_what_is_left_to_be_read_or_pending() {
+    let mut bench = bench();
+    (1..=MANY).for_each(|entry| drop(bench.words(&format!("xadd x {entry} f {entry}"))));
+    for line in ["xgroup create x new 0", "xgroup create x read 0", "xreadgroup group read c streams x >"] {
+        bench.words(line);
+    }
+    assert_pairs(
+        &bench,
+        &[
+            ("xread streams none x 0 0", "xread streams x none 8000 0"),
+            ("xread count 9999 streams x 0", "xread count 10 streams x 0"),
+            ("xread block 0 streams x 0", "xread block 0 streams x $"),
+            ("xreadgroup group new c streams x >", "xreadgroup group read c count 9999 streams x >"),
+            ("xreadgroup group read c streams x 0", "xreadgroup group read other streams x 0"),
+            ("xgroup destroy x read", "xgroup destroy x new"),
+            ("xgroup delconsumer x read c", "xgroup delconsumer x read other"),
+            ("xpending x read idle 99 - + 1", "xpending x read - + 10"),
+            ("xpending x read - + 9999", "xpending x read"),
+            ("xinfo stream x full count 0", "xinfo stream x full"),
+        ],
+    );
+}
+
+#[test]
+fn a_transaction_is_lengthy_by_all_of_its_commands_unless_it_has_a_script() {
+    let mut bench = bench();
+    bench.words(&format!("sadd s a{}", numbers(MANY, 1)));
+    bench.words(&format!("zadd z{}", numbers(MANY, 2)));
+    let is_lengthy = |lines: &[&str]| {
+        let mut unit = UnitWriter::default();
+        for line in lines {
+            unit.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        }
+        let (request, mut parser) = (unit.finish(0, &[], false), RequestParser::unlimited());
+        let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
+        let names = &Names::new(&keyspace.databases, 0, false);
+        Prospect { spec: resolve(args).unwrap(), args, names, keyspace, is_followed: true }.time() >= LENGTHY
+    };
+    assert!(is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"]));
+    assert!(is_lengthy(&["incr n"; MANY]));
+    let half = "zrangebyscore z 0 4500";
+    assert!(is_lengthy(&["select 3", half, half]) && !is_lengthy(&["select 3", half]));
+    assert!(!is_lengthy(&["select 3", "scard s", "incr n"]) && !is_lengthy(&["select none", "sort s alpha"]));
+    assert!(!is_lengthy(&["select 3", "sort s alpha", "eval return 0"]));
+}

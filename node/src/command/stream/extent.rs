@@ -1,0 +1,60 @@
+//! How much of a stream a command is about, told before it runs.
+//!
+//! For: `command::lengthy`.
+//! Not here: what is wrong with its arguments, which it says when it runs.
+
+use korum_protocol::command::CommandId;
+use korum_protocol::resp::Args;
+
+use super::ids;
+use super::read::Request;
+use crate::command::args::is;
+use crate::store::xstream::{Group, StreamId};
+use crate::store::{Stream, integer};
+
+/// Entries, also pending ones, that a command looks at of the stream of the key at an argument: at most, and not many more.
+pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> usize {
+    use CommandId::*;
+    let number = |at| args.get(at).and_then(integer::parse).and_then(|number| usize::try_from(number).ok());
+    let limit = |at| number(at).filter(|&count| count > 0).unwrap_or(usize::MAX);
+    let pending = |consumer| pending(args.get(at + 1).and_then(|name| stream.group(name)), consumer);
+    match id {
+        XRange | XRevRange => {
+            let (first, second) = if id == XRange { (2, 3) } else { (3, 2) };
+            let ends = ids::start(&args[first]).ok().zip(ids::end(&args[second]).ok());
+            ends.map_or(0, |(start, end)| stream.most_between(start, end, limit(5)))
+        }
+        XRead | XReadGroup => {
+            let request = Request::parse(args, id == XReadGroup).ok();
+            let read = |request: Request<'_>| read(&request, args.get(at + request.streams)?, stream);
+            request.and_then(read).unwrap_or(0)
+        }
+        XPending if args.get(3).is_some_and(|word| is(word, "idle")) => pending(args.get(8)),
+        XPending => pending(args.get(6)).min(number(5).unwrap_or(0)),
+        XGroupDestroy | XGroupDelConsumer => pending(args.get(4)),
+        XInfoStream if args.len() > 5 => {
+            let pending = stream.groups().map(|(_, group)| group.pending().len().min(limit(5)));
+            (stream.len() as usize).min(limit(5)) + pending.sum::<usize>()
+        }
+        _ => 0,
+    }
+}
+
+/// Of a group, or of one of its consumers.
+fn pending(group: Option<&Group>, consumer: Option<&[u8]>) -> usize {
+    group.map_or(0, |group| match consumer {
+        None => group.pending().len(),
+        Some(name) => group.consumer(name).map_or(0, |consumer| consumer.pending().len()),
+    })
+}
+
+/// What is read from an id on.
+fn read(request: &Request<'_>, id: &[u8], stream: &Stream) -> Option<usize> {
+    let limit = if request.count == 0 { usize::MAX } else { request.count };
+    let after = match request.group {
+        Some((group, _)) if id == b">" => stream.group(group)?.last_id,
+        Some((group, consumer)) => return Some(pending(stream.group(group), Some(consumer)).min(limit)),
+        None => ids::strict(id, 0).ok()?,
+    };
+    (after < stream.last_id()).then(|| stream.most_between(after, StreamId::MAX, limit))
+}
