@@ -35,8 +35,8 @@ use crate::executor::{Executor, worker_number};
 use crate::net::clients::Registry;
 use crate::net::connection::round::Rounds;
 use crate::net::forward::Forwards;
+use crate::net::peer::Latest;
 use crate::net::peer::LocalPeer;
-use crate::replication::follow::Sources;
 use crate::replication::link::Link;
 use crate::replication::links::Links;
 use crate::replication::message::Compared;
@@ -59,7 +59,7 @@ pub struct Node {
     /// The memory limit.
     pub limit: Limit,
     links: Links,
-    sources: Sources,
+    sources: Latest,
     forwards: Forwards,
     view: ArcSwap<View>,
     /// The epoch of the newest map that this node has begun to adopt.
@@ -140,7 +140,7 @@ impl Node {
             janitor: Janitor::start()?,
             limit,
             links: Links::default(),
-            sources: Sources::default(),
+            sources: Latest::default(),
             speaking: AtomicU64::new(0),
             adopted_run: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
@@ -373,7 +373,7 @@ impl Node {
 
     /// Connections on which this node follows others.
     #[must_use]
-    pub fn sources(&self) -> &Sources {
+    pub fn sources(&self) -> &Latest {
         &self.sources
     }
 

@@ -30,7 +30,7 @@ use crate::net::connection::round;
 use crate::net::forward;
 use crate::net::http::Door;
 use crate::net::listener::Entrance;
-use crate::net::peer::{PeerConnection, Purpose};
+use crate::net::peer::{Latest, PeerConnection, Purpose};
 use crate::net::port::PortError;
 use crate::net::tls::{Tls, TlsError};
 use crate::node::Node;
@@ -322,20 +322,22 @@ async fn adopt_views(node: Arc<Node>, mut views: watch::Receiver<Option<Arc<View
 }
 
 async fn serve_peers(node: Arc<Node>, mut accepted: mpsc::Receiver<(PeerConnection, Purpose)>) {
+    let forwarders = Latest::default();
     while let Some((connection, purpose)) = accepted.recv().await {
         let served = Arc::clone(&node);
         // Here, where they come in order.
-        let turn = (purpose == Purpose::Replication).then(|| node.sources().begin(connection.peer.node));
+        let tenure = match purpose {
+            Purpose::Replication => node.sources().begin(connection.peer.node),
+            Purpose::Forward => forwarders.begin(connection.peer.node),
+            Purpose::Raft | Purpose::Control => continue,
+        };
         node.spawn_where_free(async move {
-            match (connection.rebind(), purpose) {
-                (Ok(connection), Purpose::Replication) => {
-                    if let Some(turn) = turn {
-                        served.cluster().has_begun().await;
-                        follow::follow(served, connection, turn).await;
-                    }
-                }
-                (Ok(connection), Purpose::Forward) => forward::serve(served, connection).await,
-                (Ok(_), Purpose::Raft | Purpose::Control) | (Err(_), _) => {}
+            let Ok(connection) = connection.rebind() else { return };
+            if purpose == Purpose::Replication {
+                served.cluster().has_begun().await;
+                follow::follow(served, connection, tenure).await;
+            } else {
+                forward::serve(served, connection, tenure).await;
             }
         });
     }

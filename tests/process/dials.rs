@@ -62,3 +62,24 @@ fn a_connection_on_which_a_length_was_damaged_is_dialed_anew() {
     });
     assert_eq!(counted, 2);
 }
+
+#[test]
+fn what_lay_unread_on_a_connection_that_was_given_up_undoes_no_later_write() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(2, &["--request-timeout", "1s"]);
+    let (key, mut client) = (cluster.key_of("late", 1), cluster.client(0));
+    assert!(client.call(&format!("SET {key} first")).expect("SET").is_ok());
+    cluster.network().hold_back(b"stale");
+    let lost = client.call(&format!("SET {key} stale")).expect("an answer");
+    assert!(lost.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{lost:?}");
+    wait::until("it is forwarded again", PATIENCE, || {
+        let reply = client.call(&format!("SET {key} last")).expect("an answer");
+        if reply.is_ok() { Ok(()) } else { Err(format!("{reply:?}")) }
+    });
+    cluster.network().heal();
+    wait::until("the old connection has ended", PATIENCE, || {
+        let log = cluster.log(1);
+        if log.contains("forward connection ended") { Ok(()) } else { Err(log) }
+    });
+    assert_eq!(client.call(&format!("GET {key}")).expect("GET").text(), "last");
+}

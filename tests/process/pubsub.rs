@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::{Connection, Reply, encode};
+use korum_tests::harness::resp::{Connection, Reply, encode, request};
 use korum_tests::harness::wait;
 use korum_tests::harness::wait::Ends;
 
@@ -90,6 +90,17 @@ fn messages_of_every_node_reach_every_node_in_order() {
     let mut node = cluster.cluster_port(1);
     assert_eq!(ask(&mut node, "PUBSUB NUMSUB news").items()[1], Reply::Integer(1));
     assert_eq!(ask(&mut node, "PUBSUB NUMPAT"), Reply::Integer(1));
+}
+
+#[test]
+fn no_message_is_left_out_where_delivering_takes_long() {
+    let cluster = Cluster::start_with(2, &["--slowlog-log-slower-than", "0"]);
+    let patterns: String = (0..2000).map(|number| format!(" *{number}*")).collect();
+    let mut slow = cluster.client(1);
+    slow.send(&request(&format!("PSUBSCRIBE{patterns}"))).expect("sent");
+    (0..2000).for_each(|_| drop(slow.reply().expect("it listens")));
+    let _listener = listener(cluster.nodes[1].client, "SUBSCRIBE news");
+    assert!(publish(cluster.nodes[0].client, 0).iter().all(|count| *count == 1));
 }
 
 #[test]

@@ -152,3 +152,13 @@ fn changes_at_any_node_reach_the_caches_of_any_node() {
         keys.iter().for_each(|key| wait_for(cache, key, "moved"));
     }
 }
+
+#[test]
+fn caching_holds_for_all_keys_of_a_command_that_runs_in_slices() {
+    let cluster = Cluster::start(1);
+    let mut cache = Cache::new(cluster.client(0), " OPTIN");
+    let keys: String = (0..2000).map(|number| format!(" k{number}")).collect();
+    assert!(ask(&mut cache.connection, "CLIENT CACHING yes").is_ok());
+    assert_eq!(ask(&mut cache.connection, &format!("MGET{keys}")).items().len(), 2000);
+    assert_eq!(cluster.figure("tracking_total_keys"), 2000);
+}

@@ -4,6 +4,8 @@
 //! Not here: how a sorted set is kept (`store::sorted_set`), what a cell is (`cell`).
 //! Next: `search` finds places in an area, which `area` covers with cells.
 
+use korum_protocol::resp::Args;
+
 use super::args::is;
 use super::sorted_set::number;
 use super::{Call, SYNTAX_ERROR, Stop};
@@ -16,6 +18,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
+pub(super) use search::places_of;
 pub use search::{
     georadius, georadius_ro, georadiusbymember, georadiusbymember_ro, geosearch, geosearchstore,
 };
@@ -45,7 +48,7 @@ pub fn geoadd(call: &mut Call<'_>) {
         // All positions are read before anything changes.
         let members = (first..call.args.len())
             .step_by(3)
-            .map(|index| Ok((position(call, index)?.to_score(), call.arg(index + 2))))
+            .map(|index| Ok((position(&call.args, index)?.to_score(), call.arg(index + 2))))
             .collect::<Result<Vec<_>, Stop>>()?;
         call.read_collection::<SortedSet>(place)?;
         let (mut added, mut changed) = (0, 0);
@@ -69,9 +72,9 @@ pub fn geoadd(call: &mut Call<'_>) {
 }
 
 /// Reads longitude and latitude from argument `index` on.
-fn position(call: &Call<'_>, index: usize) -> Result<Position, Stop> {
-    let longitude = number::parse(call.arg(index))?;
-    let latitude = number::parse(call.arg(index + 1))?;
+fn position(args: &Args<'_>, index: usize) -> Result<Position, Stop> {
+    let longitude = number::parse(&args[index])?;
+    let latitude = number::parse(&args[index + 1])?;
     Position::new(longitude, latitude)
         .ok_or_else(|| format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}").into())
 }

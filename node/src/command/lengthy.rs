@@ -9,14 +9,14 @@
 
 use std::time::Duration;
 
-use korum_protocol::command::{CommandId, CommandSpec, key_positions, resolve};
+use korum_protocol::command::{CommandId, CommandSpec, Group, key_positions, resolve};
 use korum_protocol::resp::Args;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::args::is;
 use super::unit::Unit;
-use super::{Names, bitmap, list, sorted_set, stream};
-use crate::store::{Keyspace, ValueRef, integer};
+use super::{Names, bitmap, geo, list, sorted_set, stream};
+use crate::store::{Keyspace, ListRef, ValueRef, integer};
 
 /// What takes so long is lengthy.
 pub const LENGTHY: Duration = Duration::from_millis(2);
@@ -28,6 +28,8 @@ const ITEM: usize = 250;
 const ORDERED: usize = 1500;
 /// Keys of a smaller partition are not looked at, bytes.
 const PARTITION_BYTES_MIN: usize = 64 << 10;
+/// Nor are those of `MGET`, unless they would take so many bytes if they were like the partition's average.
+const KEYS_BYTES_MIN: usize = 1 << 20;
 
 /// What the time of a command grows with; a number is the time for each.
 #[derive(Clone, Copy)]
@@ -63,8 +65,9 @@ impl Cost {
         Some(match id {
             SAdd | SRem | SMIsMember | XAdd | XDel | HDel | PfAdd | Restore | ZMScore | HTtl | HPTtl
             | HExpireTime | HPExpireTime => Self::Arguments(ITEM),
-            ZAdd | ZRem | GeoAdd | GeoPos | GeoHash | XAck | XClaim | HExpire | HPExpire | HExpireAt
-            | HPExpireAt | HPersist | HSetEx => Self::Arguments(ORDERED),
+            ZAdd | GeoAdd | HSetEx => Self::Arguments(ORDERED / 2),
+            ZRem | GeoPos | GeoHash | XAck | XClaim | HExpire | HPExpire | HExpireAt | HPExpireAt
+            | HPersist => Self::Arguments(ORDERED),
             HSet | HMSet | LPush | RPush | LPushX | RPushX | MSet | MSetNx | Del | Unlink | Exists
             | Touch => Self::Count,
             HMGet | HGetDel => Self::Fields(ITEM),
@@ -72,9 +75,9 @@ impl Cost {
             MGet => Self::Keys,
             Sort | SortRo | Lcs | BitCount | BitPos | BitOp | SInterCard | SInterStore | SUnionStore
             | SDiffStore | ZInterCard | Debug => Self::Values(ITEM),
-            ZInterStore | ZUnionStore | ZDiffStore | GeoSearchStore => Self::Values(ORDERED),
+            ZInterStore | ZUnionStore | ZDiffStore => Self::Values(ORDERED),
             SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XGroupDestroy
-            | XGroupDelConsumer => Self::Items(ITEM),
+            | XGroupDelConsumer | GeoSearchStore => Self::Items(ITEM),
             ZPopMin | ZPopMax | ZMPop | BzMPop | ZRemRangeByRank | ZRemRangeByScore | ZRemRangeByLex
             | ZRangeStore | XReadGroup | XAutoClaim => Self::Items(ORDERED),
             LPos | LRem | LInsert => Self::Search,
@@ -90,12 +93,12 @@ impl Cost {
     fn of_answer(id: CommandId) -> Option<Self> {
         use CommandId::*;
         Some(match id {
-            HGetAll | HKeys | HVals | SMembers | SInter | SUnion | SDiff | ZUnion | ZInter | ZDiff | Dump
-            | GeoSearch | GeoRadius | GeoRadiusRo | GeoRadiusByMember | GeoRadiusByMemberRo => {
+            HGetAll | HKeys | HVals | SMembers | SInter | SUnion | SDiff | ZUnion | ZInter | ZDiff | Dump => {
                 Self::Values(ITEM)
             }
-            HScan | SScan | ZScan | HRandField | SRandMember | ZRandMember | LRange | XRange | XRevRange
-            | ZRange | ZRevRange | ZRangeByScore | ZRevRangeByScore | ZRangeByLex | ZRevRangeByLex => {
+            GeoSearch | GeoRadius | GeoRadiusRo | GeoRadiusByMember | GeoRadiusByMemberRo | HScan | SScan
+            | ZScan | HRandField | SRandMember | ZRandMember | LRange | XRange | XRevRange | ZRange
+            | ZRevRange | ZRangeByScore | ZRevRangeByScore | ZRangeByLex | ZRevRangeByLex => {
                 Self::Items(ITEM)
             }
             _ => return None,
@@ -150,21 +153,34 @@ impl Prospect<'_> {
             Cost::Arguments(each) => args.len() * each + args.bytes(),
             Cost::Count => args.len() * ITEM,
             Cost::Fields(each) => args.len() * (each + self.value(1).map_or(0, ValueRef::copied_bytes_each)),
-            Cost::Keys if args.len() == 2 => ITEM,
             Cost::Keys => {
-                let bytes_each = self.keyspace.table_bytes() / self.keyspace.len().max(1);
-                args.len() * (ITEM + bytes_each.min(HELD_BYTES_MIN))
+                let bytes_each =
+                    (self.keyspace.table_bytes() / self.keyspace.len().max(1)).min(HELD_BYTES_MIN);
+                let may_be_long = args.len() * bytes_each >= KEYS_BYTES_MIN;
+                args.len() * ITEM
+                    + if may_be_long { self.sum(|_, value| value.copied_bytes_each()) } else { 0 }
+            }
+            Cost::Items(_)
+                if args.len() == 2 && matches!(self.spec.id, CommandId::LPop | CommandId::RPop) =>
+            {
+                ITEM
             }
             Cost::Values(each) => self.sum(|_, value| whole(value, each)),
             Cost::Items(each) => {
                 self.sum(|at, value| self.items(at, value).saturating_mul(each + value.copied_bytes_each()))
             }
-            Cost::Search => self.value(1).map_or(0, search_nanos),
+            Cost::Search => match self.value(1) {
+                Some(ValueRef::List(list)) => {
+                    search_nanos(list, || list::ends_soon(self.spec.id, args, list))
+                }
+                _ => 0,
+            },
             Cost::Carried if !self.is_followed => 0,
             Cost::Carried => match self.value(1) {
                 Some(ValueRef::String(_)) | None => 0,
                 Some(value) => whole(value, ITEM),
             },
+            Cost::Edit if self.is_small() => args.bytes() + self.end(0),
             Cost::Edit => {
                 args.bytes() + self.keyspace.edit_bytes(self.names.at(args, 1), |len| self.end(len))
             }
@@ -219,13 +235,16 @@ impl Prospect<'_> {
                 number(2).zip(number(3)).map_or(0, |(start, stop)| list::range(start, stop, value.items()).1)
             }
             (ZRangeStore, _) if at == 1 => 0,
+            (_, ValueRef::SortedSet(set)) if self.spec.group == Group::Geo => {
+                geo::places_of(id, args, at, set)
+            }
             (_, ValueRef::SortedSet(set)) => sorted_set::range::members_of(id, args, set),
             (_, ValueRef::Stream(stream)) => stream::entries_of(id, args, at, stream),
             _ => 0,
         }
     }
 
-    /// How long the string that it changes has to be, which has `len` bytes now.
+    /// How long the string that it changes has to be, which has `len` bytes now; 0 if it changes none.
     fn end(&self, len: usize) -> usize {
         let args = self.args;
         match self.spec.id {
@@ -263,10 +282,11 @@ impl Prospect<'_> {
     }
 }
 
-/// To compare all items of a list.
+/// To search a list. Whether that `ends_soon` is asked only where it would be lengthy if not.
 #[must_use]
-pub fn search_nanos(list: ValueRef<'_>) -> usize {
-    list.items() * COMPARED
+pub fn search_nanos(list: ListRef<'_>, ends_soon: impl FnOnce() -> bool) -> usize {
+    let all = list.len() * COMPARED;
+    if all as u128 >= LENGTHY.as_nanos() && ends_soon() { ITEM } else { all }
 }
 
 #[cfg(test)]

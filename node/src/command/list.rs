@@ -16,7 +16,8 @@ mod transfer;
 mod tests;
 
 pub use blocking::{blmove, blmpop, blpop, brpop, brpoplpush};
-pub use position::{linsert, lpos, lrem};
+pub(super) use position::ends_soon;
+pub use position::{has_near, linsert, lpos, lrem};
 pub use transfer::{lmove, lmpop, rpoplpush};
 
 /// The answer to a number that must not be negative.

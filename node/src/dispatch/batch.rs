@@ -29,6 +29,7 @@ use crate::command::{Call, LENGTHY, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
 use crate::executor::worker_number;
+use crate::net::peer::Tenure;
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::replication::primary::Waits;
@@ -57,7 +58,7 @@ pub struct Batch {
     pub(super) task_bytes: usize,
     /// How long its commands have taken, as far as that was foreseen or measured.
     pub(super) effort: Duration,
-    /// When it began, and at what effort the clock is asked whether that has been more.
+    /// When it began, and at what effort the clock is asked how much that really is.
     timed: (Tick, Duration),
     /// The command that is run next waits if it finds nothing.
     pub(super) parking: Option<Parking>,
@@ -74,6 +75,8 @@ pub struct Batch {
     pub(super) turn: Option<Turn>,
     /// Of a forwarded batch that stands in line.
     pub(super) patron: Option<Patron>,
+    /// Of the connection on which forwarded requests have come.
+    pub(super) tenure: Option<Tenure>,
     /// Commands that were put off and are not counted yet, and how long they took.
     pub(super) late: Vec<(usize, Duration)>,
     /// Commands that ran in rows (`short`): their replies are where they belong, and no errors.
@@ -123,6 +126,7 @@ impl Batch {
             wanted: None,
             turn: None,
             patron: None,
+            tenure: None,
             late: Vec::new(),
             short: 0,
             sampler,
@@ -351,7 +355,7 @@ impl Batch {
     pub fn is_tired(&mut self, node: &Node) -> bool {
         let (began, due) = &mut self.timed;
         if self.effort >= *due {
-            self.effort = self.effort.max(node.clock().now().since(*began));
+            self.effort = node.clock().now().since(*began);
             *due = self.effort + TIMED_EFFORT;
         }
         self.effort() >= LENGTHY

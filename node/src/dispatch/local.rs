@@ -16,7 +16,7 @@ use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
 use super::route::Port;
-use super::turn::{Patron, Wanted};
+use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
 use crate::command::{LENGTHY, Names, Prospect};
 use crate::node::Node;
@@ -112,8 +112,7 @@ impl Batch {
     fn execute_held(&mut self, node: &Node, guard: &mut Held<'_>, visit: &Visit<'_>) -> bool {
         let &Visit { command, id, spec, args, caller, into, may_take_long } = visit;
         let is_write = spec.flags.contains(Flags::WRITE);
-        // Under the lock: what its client says next may be here already.
-        if self.patron.as_ref().is_some_and(Patron::has_given_up) {
+        if self.is_given_up() {
             return false;
         }
         let partition = &mut **guard;

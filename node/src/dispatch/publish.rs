@@ -173,7 +173,7 @@ impl Batch {
     pub(super) fn count_receivers(&mut self, published: &[Published], counts: &[i64]) {
         for (it, count) in published.iter().zip(counts) {
             if let Combine::Sum(sum) = &mut self.commands[it.command].combine {
-                *sum += count;
+                *sum = sum.saturating_add(*count);
             }
         }
     }

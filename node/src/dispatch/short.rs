@@ -94,6 +94,9 @@ impl Batch {
             return 0;
         }
         let mut row = node.store().hold(&here, written.is_some());
+        if self.is_given_up() {
+            return 0;
+        }
         let (mut count, mut left) = (0, 0);
         let is_of_another = |id| view.row(id).primary.is_some_and(|primary| primary != node.id());
         for ((range, request), found) in requests.iter().zip(&found) {

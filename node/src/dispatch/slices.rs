@@ -21,7 +21,7 @@ use crate::command::string::REPLY_TOO_LARGE;
 
 /// Arguments of a slice, and those above which a command is cut: some milliseconds of work.
 const ARGUMENTS_MAX: usize = 1024;
-/// The same for the first slice of `MGET`, when it is not known yet how long values are.
+/// The same for `MGET` while it is not known how long values are.
 const FIRST_READ_MAX: usize = 256;
 /// Bytes after which a slice ends, unless it is one key and its value; and bytes that are copied for its reply, as far as
 /// the slice before tells.
@@ -29,14 +29,26 @@ const SLICE_BYTES: usize = 1 << 20;
 /// Bytes copied into a slice before other tasks of the thread get their turn.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Has a command too many arguments for one slice?
-#[must_use]
-pub fn has_many(spec: &CommandSpec, args: &Args<'_>) -> bool {
-    args.len() - 1 > first_arguments(spec)
+/// How many keys a connection's `MGET` reads at once, by how long the values of its last slice were.
+#[derive(Clone, Copy)]
+pub struct Stride(usize);
+
+impl Default for Stride {
+    fn default() -> Self {
+        Self(FIRST_READ_MAX)
+    }
 }
 
-fn first_arguments(spec: &CommandSpec) -> usize {
-    if spec.id == CommandId::MGet { FIRST_READ_MAX } else { ARGUMENTS_MAX }
+impl Stride {
+    /// Has a command too many arguments for one slice?
+    #[must_use]
+    pub fn is_outrun(self, spec: &CommandSpec, args: &Args<'_>) -> bool {
+        args.len() - 1 > self.arguments(spec)
+    }
+
+    fn arguments(self, spec: &CommandSpec) -> usize {
+        if spec.id == CommandId::MGet { self.0 } else { ARGUMENTS_MAX }
+    }
 }
 
 /// How far a command is.
@@ -44,8 +56,7 @@ pub struct Slices {
     spec: &'static CommandSpec,
     width: usize,
     next: usize,
-    /// Most arguments of the next slice.
-    arguments: usize,
+    stride: Stride,
     /// Keys of the slice that runs.
     keys: usize,
     total: usize,
@@ -58,9 +69,15 @@ pub struct Slices {
 impl Slices {
     /// A command that is to be run in slices; `None` if it has to run as a whole.
     #[must_use]
-    pub fn of(spec: &'static CommandSpec, args: &Args<'_>, caller: Caller, view: &View) -> Option<Self> {
+    pub fn of(
+        spec: &'static CommandSpec,
+        args: &Args<'_>,
+        caller: Caller,
+        view: &View,
+        stride: Stride,
+    ) -> Option<Self> {
         let width = if spec.id == CommandId::MSet { 2 } else { 1 };
-        let is_cut = has_many(spec, args)
+        let is_cut = stride.is_outrun(spec, args)
             && caller.port == Port::Client
             && spec.flags.contains(Flags::SPLIT)
             && (args.len() - 1).is_multiple_of(width);
@@ -73,7 +90,7 @@ impl Slices {
             spec,
             width,
             next: 1,
-            arguments: first_arguments(spec),
+            stride,
             keys: 0,
             total: (args.len() - 1) / width,
             sum: 0,
@@ -89,7 +106,7 @@ impl Slices {
         }
         tokio::task::yield_now().await;
         let (start, mut end, mut bytes) = (self.next, self.next, 0);
-        while end < args.len() && end - start < self.arguments && bytes < SLICE_BYTES {
+        while end < args.len() && end - start < self.stride.arguments(self.spec) && bytes < SLICE_BYTES {
             bytes += (end..end + self.width).map(|at| args[at].len() + 16).sum::<usize>();
             end += self.width;
         }
@@ -115,7 +132,8 @@ impl Slices {
         let is_taken = match self.spec.id {
             CommandId::MGet => slice.after_prefix(header.as_bytes()).is_some_and(|start| {
                 reply.hold_rest(slice, start);
-                self.arguments = (SLICE_BYTES * self.keys / slice.copied().len()).clamp(1, ARGUMENTS_MAX);
+                self.stride =
+                    Stride((SLICE_BYTES * self.keys / slice.copied().len()).clamp(1, ARGUMENTS_MAX));
                 true
             }),
             CommandId::MSet => slice.copied().starts_with(b"+"),
@@ -136,8 +154,9 @@ impl Slices {
         }
     }
 
-    /// Appends the reply of the whole to `out`; `reply` is what [`Self::take_reply`] has made.
-    pub fn finish(self, caller: Caller, reply: Rope, out: &mut Rope) {
+    /// Appends the reply of the whole to `out`; `reply` is what [`Self::take_reply`] has made. Gives the stride
+    /// for the next command.
+    pub fn finish(self, caller: Caller, reply: Rope, out: &mut Rope) -> Stride {
         if !self.has_failed {
             let mut writer = ReplyWriter::holding(out, caller.version);
             match self.spec.id {
@@ -147,6 +166,7 @@ impl Slices {
             }
         }
         out.append(&reply);
+        self.stride
     }
 }
 
@@ -176,7 +196,8 @@ mod tests {
         let mut parser = RequestParser::unlimited();
         parser.parse(&request).unwrap();
         let args = parser.args(&request);
-        let mut slices = Slices::of(spec, &args, caller(Port::Client), &test_maps::single(64))?;
+        let mut slices =
+            Slices::of(spec, &args, caller(Port::Client), &test_maps::single(64), Stride::default())?;
         let (mut reply, mut out, mut number, mut seen) = (Rope::new(), Rope::new(), 0, Vec::new());
         while let Some(slice) = slices.next(&args).await {
             let mut parser = RequestParser::unlimited();

@@ -15,6 +15,7 @@ use super::batch::Batch;
 use super::parts::{Counted, Into, Task, TaskState};
 use crate::env::random::random;
 use crate::executor::blocking;
+use crate::net::peer::Tenure;
 use crate::node::Node;
 use crate::store::line::Turn;
 
@@ -36,12 +37,26 @@ pub struct Patron {
 }
 
 impl Patron {
-    pub(super) fn has_given_up(&self) -> bool {
+    fn has_given_up(&self) -> bool {
         self.id <= self.given_up.load(SeqCst)
     }
 }
 
 impl Batch {
+    /// For what comes on a forward connection: nothing of it runs once that is not its peer's latest.
+    #[must_use]
+    pub fn within(mut self, tenure: Tenure) -> Self {
+        self.tenure = Some(tenure);
+        self
+    }
+
+    /// To be asked under a partition's lock: what its client says next may be there already.
+    #[inline]
+    pub(super) fn is_given_up(&self) -> bool {
+        self.patron.as_ref().is_some_and(Patron::has_given_up)
+            || self.tenure.as_ref().is_some_and(Tenure::is_over)
+    }
+
     /// Takes all turns that it wants. Of a forwarded one, what its `patron` gives up meanwhile stays undone.
     pub async fn take_turns(&mut self, node: &Arc<Node>, input: &[u8], patron: Option<Patron>) {
         self.patron = patron;

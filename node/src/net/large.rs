@@ -43,15 +43,21 @@ impl Connection {
         let caller = self.session.caller(self.node.config().cluster.consistency);
         let parser = std::mem::take(&mut self.parser);
         let args = parser.args(&request);
-        if let Some(mut slices) = Slices::of(spec, &args, caller, &self.node.view()) {
-            self.node.stats.of(worker_number()).commands.called(spec.id, 1);
+        self.announce(spec, &args, caller);
+        if let Some(mut slices) = Slices::of(spec, &args, caller, &self.node.view(), self.stride) {
+            let began = self.node.clock().now();
             let mut reply = Rope::new();
             while let Some(slice) = slices.next(&args).await {
                 self.run_slice(spec, slice).await;
                 slices.take_reply(&self.output, &mut reply);
                 self.output.clear();
             }
-            slices.finish(caller, reply, &mut self.output);
+            self.stride = slices.finish(caller, reply, &mut self.output);
+            let stats = &self.node.stats.of(worker_number()).commands;
+            stats.called(spec.id, 1);
+            if self.node.live.tracks_latency() {
+                stats.took(spec.id, 1, self.node.clock().now().since(began).as_nanos() as u64);
+            }
             if self.session.end_command() {
                 self.output.clear();
             }
@@ -86,7 +92,7 @@ impl Connection {
         self.batch.begin(&self.node);
         self.batch.set_source(source);
         let caller = self.session.caller(self.node.config().cluster.consistency);
-        self.run_command(&view, spec, 0..request.len(), args, caller, None);
+        self.run_announced(&view, spec, 0..request.len(), args, caller, None);
         let done_at = self.node.clock().now();
         if is_whole {
             self.end_command();

@@ -10,9 +10,7 @@
 //! A partition that is always being written stays in the large lane after its stream. So short writes of that lane are
 //! applied as small frames are, as long as nothing is aside.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -29,7 +27,7 @@ use super::replica::{self, Refused};
 use super::session::{ANSWER, LARGE_MESSAGES, MESSAGES};
 use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
-use crate::net::peer::{FrameWriter, PeerConnection, PeerError};
+use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
 use crate::store::row::AT_ONCE;
 use crate::store::{Garbage, Partition, Source, Store, near};
@@ -47,64 +45,26 @@ const WARMED_BYTES_MAX: usize = 4 << 10;
 /// Bytes applied before other tasks of the thread get their turn: a fraction of a millisecond of work.
 const APPLY_BYTES: usize = 64 << 10;
 
-/// The connections on which this node follows others: the latest of each peer.
-///
-/// A peer that dials anew has given up its earlier connection, but what it said there may still lie in
-/// this node's buffers. Applied after the first answer on the new one it would undo newer states; so from
-/// then on nothing of it is.
-#[derive(Default)]
-pub struct Sources {
-    latest: Mutex<HashMap<NodeId, Arc<AtomicBool>>>,
-}
-
-/// One connection's turn as its peer's latest.
-#[derive(Clone)]
-pub struct Turn {
-    is_over: Arc<AtomicBool>,
-}
-
-impl Sources {
-    /// A connection of `peer` was accepted: the earlier one is over.
-    pub fn begin(&self, peer: NodeId) -> Turn {
-        let is_over = Arc::new(AtomicBool::new(false));
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(previous) = latest.insert(peer, Arc::clone(&is_over)) {
-            previous.store(true, Ordering::SeqCst);
-        }
-        Turn { is_over }
-    }
-
-    /// Nothing that comes on any of them is applied any more.
-    pub fn end(&self) {
-        for turn in self.latest.lock().unwrap_or_else(PoisonError::into_inner).values() {
-            turn.store(true, Ordering::SeqCst);
-        }
-    }
-}
-
-impl Turn {
-    /// To be asked under the lock of the partition that is to be changed.
-    fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::SeqCst)
-    }
-}
-
 /// Applies what the peer says, and acknowledges it, until the connection ends.
-pub async fn follow(node: Arc<Node>, mut connection: PeerConnection, turn: Turn) {
+pub async fn follow(node: Arc<Node>, mut connection: PeerConnection, tenure: Tenure) {
     let sender = connection.peer.node;
-    if let Err(reason) = follow_frames(&node, &mut connection, &turn).await {
+    if let Err(reason) = follow_frames(&node, &mut connection, &tenure).await {
         tracing::info!(peer = ?sender, %reason, "stopped following a peer's stream");
     }
     node.suspect(sender, connection.peer.incarnation);
 }
 
-async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: &Turn) -> Result<(), String> {
+async fn follow_frames(
+    node: &Arc<Node>,
+    connection: &mut PeerConnection,
+    tenure: &Tenure,
+) -> Result<(), String> {
     let sender = connection.peer.node;
     let text = |error: PeerError| error.to_string();
-    let (applier, applier_turn) = (Arc::clone(node), turn.clone());
+    let (applier, applier_tenure) = (Arc::clone(node), tenure.clone());
     let mut aside = Aside::begin(node.executor(), move |body| {
-        let (node, turn) = (Arc::clone(&applier), applier_turn.clone());
-        async move { apply_frame(&node, sender, &turn, body, true).await }
+        let (node, tenure) = (Arc::clone(&applier), applier_tenure.clone());
+        async move { apply_frame(&node, sender, &tenure, body, true).await }
     });
     let mut last = Acknowledged::default();
     let mut was_short = false;
@@ -139,7 +99,7 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
             node.stats.of(worker_number()).add(Counter::ReplicationBytesIn, frame.body.len() as u64);
             match frame.kind {
                 MESSAGES => {
-                    let applying = apply_frame(node, sender, turn, frame.body, false);
+                    let applying = apply_frame(node, sender, tenure, frame.body, false);
                     let applied =
                         with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
                     last.small = applied.told(&mut compared);
@@ -147,7 +107,7 @@ async fn follow_frames(node: &Arc<Node>, connection: &mut PeerConnection, turn: 
                 }
                 // In its order here as well, since nothing before it is under way; and a client waits for it.
                 LARGE_MESSAGES if !aside.is_busy() && is_short_write(node.store(), &frame.body) => {
-                    let applying = apply_frame(node, sender, turn, frame.body, false);
+                    let applying = apply_frame(node, sender, tenure, frame.body, false);
                     let applied =
                         with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
                     last.large = applied.told(&mut compared);
@@ -265,7 +225,7 @@ fn warm(store: &Store, view: &View, mut messages: &[u8]) -> usize {
 async fn apply_frame(
     node: &Arc<Node>,
     sender: NodeId,
-    turn: &Turn,
+    tenure: &Tenure,
     body: Bytes,
     is_aside: bool,
 ) -> Result<Applied, String> {
@@ -305,7 +265,7 @@ async fn apply_frame(
         let received = loop {
             let mut receive = |partition: &mut Partition| {
                 let row = view.row(id);
-                (!turn.is_over()).then(|| {
+                (!tenure.is_over()).then(|| {
                     replica::receive(partition, node.id(), sender, row, &message, &source, &mut garbage)
                 })
             };

@@ -10,6 +10,7 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 use super::effect::{Effect, EffectError};
 use super::history::History;
 use super::message::{AHEAD_MAX, Body, Compared, Message, Standing};
+use crate::command::list::has_near;
 use crate::command::{LENGTHY, search_nanos};
 use crate::env::mistake::{Mistake, makes};
 use crate::store::xstream::StreamChange;
@@ -152,8 +153,11 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
         Effect::Overwrite { key, offset, bytes } => {
             keyspace.edit_bytes(key, |_| offset.saturating_add(bytes.len()))
         }
-        Effect::Change { key, change: Change::List(ListChange::RemoveEqual { .. }) } => {
-            keyspace.peek(key, 0).map_or(0, |list| search_nanos(list.value()))
+        Effect::Change { key, change: Change::List(ListChange::RemoveEqual { item, limit, from_back }) } => {
+            match keyspace.peek(key, 0).map(|entry| entry.value()) {
+                Some(ValueRef::List(list)) => search_nanos(list, || has_near(list, item, limit, from_back)),
+                _ => 0,
+            }
         }
         Effect::Change {
             change: Change::Stream(StreamChange::DestroyGroup { .. } | StreamChange::DeleteConsumer { .. }),

@@ -87,14 +87,15 @@ impl Keyspace {
         });
     }
 
-    /// Bytes that are copied or made to change a string in place; `end` tells by its length how long it has to be.
+    /// Bytes that are copied or made to change a string in place; `end` tells by its length how long it has to be, or 0
+    /// where nothing is changed.
     #[must_use]
     pub fn edit_bytes(&self, key: &[u8], end: impl Fn(usize) -> usize) -> usize {
         match self.peek(key, 0).map(|entry| (entry.value(), entry.heap_bytes())) {
             Some((ValueRef::String(string), room)) => {
                 let (len, end) = (string.len(), end(string.len()));
                 let stays = matches!(string, StringRef::Raw(_)) && end <= room;
-                if stays { end.saturating_sub(len) } else { end.max(len) }
+                if stays || end == 0 { end.saturating_sub(len) } else { end.max(len) }
             }
             Some(_) => 0,
             None => end(0),

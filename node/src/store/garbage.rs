@@ -25,12 +25,13 @@ pub struct Garbage {
 
 impl FromIterator<Bytes> for Garbage {
     fn from_iter<T: IntoIterator<Item = Bytes>>(buffers: T) -> Self {
-        let (mut garbage, mut dropped) = (Self::default(), 0);
+        let (mut garbage, mut seen) = (Self::default(), 0);
         for buffer in buffers {
-            if buffer.len() >= LONG_BUFFER_BYTES || dropped >= DROPPED_BYTES_MAX {
-                garbage.buffers.push(buffer);
+            if seen < DROPPED_BYTES_MAX {
+                seen += buffer.len();
+                garbage.add_buffer(buffer);
             } else {
-                dropped += buffer.len();
+                garbage.buffers.push(buffer);
             }
         }
         garbage

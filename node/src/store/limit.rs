@@ -156,9 +156,10 @@ impl Limit {
         data + if limit == 0 { beside } else { beside.min(limit.saturating_sub(ROOM_MIN) / 4 * 3) }
     }
 
-    /// So many bytes of much data, and what the allocator loses on them.
-    fn with_loss(&self, data: u64) -> u64 {
-        data + data * self.loss.load(Relaxed) / 1024
+    /// By how much less is used when so many `bytes` of the data go.
+    fn freed_by(&self, bytes: u64, data: u64) -> u64 {
+        let left = data.saturating_sub(bytes);
+        bytes + (data.max(DATA_MIN) - left.max(DATA_MIN)) * self.loss.load(Relaxed) / 1024
     }
 
     /// The most that was used at any look.

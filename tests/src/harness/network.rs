@@ -64,6 +64,8 @@ struct State {
     dials: HashMap<(usize, usize), u64>,
     /// What the next piece that is damaged contains.
     damaged: Option<Vec<u8>>,
+    /// What a piece contains that waits.
+    held_back: Option<Vec<u8>>,
 }
 
 impl Network {
@@ -136,8 +138,14 @@ impl Network {
         lock(&self.shared.state).damaged = Some(mark.to_vec());
     }
 
+    /// A piece that contains these bytes waits, and what comes behind it on its connection; all others go on.
+    pub fn hold_back(&self, mark: &[u8]) {
+        lock(&self.shared.state).held_back = Some(mark.to_vec());
+    }
+
     /// Everything arrives again.
     pub fn heal(&self) {
+        lock(&self.shared.state).held_back = None;
         lock(&self.shared.state).ways.clear();
         self.shared.changed.send_modify(|version| *version += 1);
     }
@@ -240,8 +248,12 @@ async fn pump(
         if read == 0 {
             return to.shutdown().await;
         }
-        let is_marked = |mark: &mut Vec<u8>| piece[..read].windows(mark.len()).any(|bytes| bytes == mark);
-        if lock(&shared.state).damaged.take_if(is_marked).is_some() {
+        let is_marked = |mark: &[u8]| piece[..read].windows(mark.len()).any(|bytes| bytes == mark);
+        let mut changed = shared.changed.subscribe();
+        while lock(&shared.state).held_back.as_deref().is_some_and(is_marked) {
+            changed.changed().await.map_err(io::Error::other)?;
+        }
+        if lock(&shared.state).damaged.take_if(|mark| is_marked(mark)).is_some() {
             piece[0] ^= 1;
         }
         to.write_all(&piece[..read]).await?;

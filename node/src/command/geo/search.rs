@@ -3,7 +3,8 @@
 //! For: `GEOSEARCH`, `GEORADIUS` and their kin: options, order, answers, destinations.
 //! Not here: the area (`area`).
 
-use korum_protocol::resp::ReplyWriter;
+use korum_protocol::command::CommandId;
+use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::area::{Area, Shape};
 use super::cell::{Cell, Position};
@@ -12,11 +13,10 @@ use crate::command::args::{integer, is};
 use crate::command::sorted_set::number;
 use crate::command::sorted_set::range::store as store_set;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
-use crate::store::keyspace::Place;
 use crate::store::{Score, SortedSet, SortedSetRef};
 
 /// In a smaller set it is not worth counting which places lie near.
-const COUNTED_MIN: usize = 4096;
+const COUNTED_MIN: usize = 1024;
 
 /// Which command it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,6 +24,25 @@ enum Kind {
     Search,
     SearchStore,
     Radius { by_member: bool, may_store: bool },
+}
+
+impl Kind {
+    fn of(id: CommandId) -> Self {
+        use CommandId::*;
+        match id {
+            GeoSearch => Self::Search,
+            GeoSearchStore => Self::SearchStore,
+            _ => Self::Radius {
+                by_member: matches!(id, GeoRadiusByMember | GeoRadiusByMemberRo),
+                may_store: matches!(id, GeoRadius | GeoRadiusByMember),
+            },
+        }
+    }
+
+    /// The argument that names the set in which it searches.
+    fn key(self) -> usize {
+        if self == Self::SearchStore { 2 } else { 1 }
+    }
 }
 
 /// What the center of a search is.
@@ -71,57 +90,56 @@ struct Found<'s> {
 
 /// `GEOSEARCH key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius unit|BYBOX width height unit …`
 pub fn geosearch(call: &mut Call<'_>) {
-    search(call, Kind::Search);
+    search(call, Kind::of(CommandId::GeoSearch));
 }
 
 /// `GEOSEARCHSTORE destination key … [STOREDIST]`
 pub fn geosearchstore(call: &mut Call<'_>) {
-    search(call, Kind::SearchStore);
+    search(call, Kind::of(CommandId::GeoSearchStore));
 }
 
 /// `GEORADIUS key longitude latitude radius unit … [STORE key] [STOREDIST key]`
 pub fn georadius(call: &mut Call<'_>) {
-    search(call, Kind::Radius { by_member: false, may_store: true });
+    search(call, Kind::of(CommandId::GeoRadius));
 }
 
 /// `GEORADIUS_RO key longitude latitude radius unit …`
 pub fn georadius_ro(call: &mut Call<'_>) {
-    search(call, Kind::Radius { by_member: false, may_store: false });
+    search(call, Kind::of(CommandId::GeoRadiusRo));
 }
 
 /// `GEORADIUSBYMEMBER key member radius unit … [STORE key] [STOREDIST key]`
 pub fn georadiusbymember(call: &mut Call<'_>) {
-    search(call, Kind::Radius { by_member: true, may_store: true });
+    search(call, Kind::of(CommandId::GeoRadiusByMember));
 }
 
 /// `GEORADIUSBYMEMBER_RO key member radius unit …`
 pub fn georadiusbymember_ro(call: &mut Call<'_>) {
-    search(call, Kind::Radius { by_member: true, may_store: false });
+    search(call, Kind::of(CommandId::GeoRadiusByMemberRo));
 }
 
 /// Reads a size that is not negative, and its unit behind `sizes` of them: meters, and meters of the unit.
 fn sizes<const N: usize>(
-    call: &Call<'_>,
+    args: &Args<'_>,
     index: usize,
     names: [&'static str; N],
     negative: &'static str,
 ) -> Result<([f64; N], f64), Stop> {
     let mut sizes = [0.0; N];
     for (at, (size, name)) in sizes.iter_mut().zip(names).enumerate() {
-        *size = number::parse(call.arg(index + at)).map_err(|_| format!("ERR need numeric {name}"))?;
+        *size = number::parse(&args[index + at]).map_err(|_| format!("ERR need numeric {name}"))?;
     }
     if sizes.iter().any(|size| *size < 0.0) {
         return Err(negative.into());
     }
-    let meters = unit(call.arg(index + N))?;
+    let meters = unit(&args[index + N])?;
     Ok((sizes.map(|size| size * meters), meters))
 }
 
 impl Request {
     /// Reads the arguments; the set is looked at only to find a member in it.
-    fn parse(call: &mut Call<'_>, kind: Kind, key: Place<'_>) -> Result<Self, Stop> {
+    fn parse(args: &Args<'_>, kind: Kind, set: Option<SortedSetRef<'_>>) -> Result<Self, Stop> {
         let mut request = Self { unit: 1.0, ..Self::default() };
-        let has_set = call.read_collection::<SortedSet>(key)?.is_some();
         let first = match kind {
             Kind::Search => 2,
             Kind::SearchStore => {
@@ -129,36 +147,41 @@ impl Request {
                 3
             }
             Kind::Radius { by_member: false, .. } => {
-                request.center = Some(position(call, 2)?);
-                request.take_radius(call, 4)?;
+                request.center = Some(position(args, 2)?);
+                request.take_radius(args, 4)?;
                 6
             }
             Kind::Radius { by_member: true, .. } => {
                 // Without a set Redis does not look at member and radius.
-                if has_set {
-                    request.take_member(call, key, 2)?;
-                    request.take_radius(call, 3)?;
+                if set.is_some() {
+                    request.take_member(args, set, 2)?;
+                    request.take_radius(args, 3)?;
                 }
                 5
             }
         };
         let mut index = first;
-        while index < call.args.len() {
-            index += request.take_option(call, kind, (key, has_set), index)?;
+        while index < args.len() {
+            index += request.take_option(args, kind, set, index)?;
         }
-        request.check(call, kind)?;
+        request.check(args, kind)?;
         Ok(request)
     }
 
-    fn take_radius(&mut self, call: &Call<'_>, index: usize) -> Result<(), Stop> {
-        let ([radius], unit) = sizes(call, index, ["radius"], "ERR radius cannot be negative")?;
+    fn take_radius(&mut self, args: &Args<'_>, index: usize) -> Result<(), Stop> {
+        let ([radius], unit) = sizes(args, index, ["radius"], "ERR radius cannot be negative")?;
         (self.shape, self.unit) = (Some(Shape::Circle { radius }), unit);
         Ok(())
     }
 
-    fn take_member(&mut self, call: &mut Call<'_>, key: Place<'_>, index: usize) -> Result<(), Stop> {
-        let member = call.arg(index);
-        let score = call.read_collection::<SortedSet>(key)?.and_then(|set| set.score(member));
+    fn take_member(
+        &mut self,
+        args: &Args<'_>,
+        set: Option<SortedSetRef<'_>>,
+        index: usize,
+    ) -> Result<(), Stop> {
+        let member = &args[index];
+        let score = set.and_then(|set| set.score(member));
         self.center = Some(Position::of(score.ok_or("ERR could not decode requested zset member")?));
         Ok(())
     }
@@ -166,13 +189,13 @@ impl Request {
     /// Takes the option at `index`; how many arguments it has.
     fn take_option(
         &mut self,
-        call: &mut Call<'_>,
+        args: &Args<'_>,
         kind: Kind,
-        (key, has_set): (Place<'_>, bool),
+        set: Option<SortedSetRef<'_>>,
         index: usize,
     ) -> Result<usize, Stop> {
-        let option = call.arg(index);
-        let left = call.args.len() - index - 1;
+        let option = &args[index];
+        let left = args.len() - index - 1;
         let searches = !matches!(kind, Kind::Radius { .. });
         let may_store = matches!(kind, Kind::Radius { may_store: true, .. });
         if is(option, "withdist") {
@@ -188,7 +211,7 @@ impl Request {
         } else if is(option, "desc") {
             self.order = Some(Order::Farthest);
         } else if is(option, "count") && left >= 1 {
-            let count = usize::try_from(integer(call.arg(index + 1))?).ok().filter(|count| *count > 0);
+            let count = usize::try_from(integer(&args[index + 1])?).ok().filter(|count| *count > 0);
             self.count = Some(count.ok_or("ERR COUNT must be > 0")?);
             return Ok(2);
         } else if may_store && (is(option, "store") || is(option, "storedist")) && left >= 1 {
@@ -197,13 +220,13 @@ impl Request {
             return Ok(2);
         } else if searches && is(option, "frommember") && left >= 1 && self.from != Some(Origin::Position) {
             // Without a set there is no member, and the answer is empty.
-            if has_set {
-                self.take_member(call, key, index + 1)?;
+            if set.is_some() {
+                self.take_member(args, set, index + 1)?;
             }
             self.from = Some(Origin::Member);
             return Ok(2);
         } else if searches && is(option, "fromlonlat") && left >= 2 && self.from != Some(Origin::Member) {
-            self.center = Some(position(call, index + 1)?);
+            self.center = Some(position(args, index + 1)?);
             self.from = Some(Origin::Position);
             return Ok(3);
         } else if searches
@@ -211,7 +234,7 @@ impl Request {
             && left >= 2
             && !matches!(self.shape, Some(Shape::Box { .. }))
         {
-            self.take_radius(call, index + 1)?;
+            self.take_radius(args, index + 1)?;
             return Ok(3);
         } else if searches
             && is(option, "bybox")
@@ -220,7 +243,7 @@ impl Request {
         {
             let names = ["width", "height"];
             let ([width, height], unit) =
-                sizes(call, index + 1, names, "ERR height or width cannot be negative")?;
+                sizes(args, index + 1, names, "ERR height or width cannot be negative")?;
             (self.shape, self.unit) = (Some(Shape::Box { width, height }), unit);
             return Ok(4);
         } else if kind == Kind::SearchStore && is(option, "storedist") {
@@ -231,7 +254,7 @@ impl Request {
         Ok(1)
     }
 
-    fn check(&self, call: &Call<'_>, kind: Kind) -> Result<(), Stop> {
+    fn check(&self, args: &Args<'_>, kind: Kind) -> Result<(), Stop> {
         if self.target.is_some() && (self.with_distance || self.with_score || self.with_position) {
             let name = if kind == Kind::SearchStore { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
             return Err(format!(
@@ -239,7 +262,7 @@ impl Request {
             )
             .into());
         }
-        let name = String::from_utf8_lossy(call.arg(0));
+        let name = String::from_utf8_lossy(&args[0]);
         let searches = !matches!(kind, Kind::Radius { .. });
         if searches && self.from.is_none() {
             return Err(
@@ -299,16 +322,28 @@ fn places_in(set: SortedSetRef<'_>, cell: Cell) -> impl Iterator<Item = (&[u8], 
     set.upwards(start).take_while(move |(_, score)| *score < next)
 }
 
+/// How many places one of these commands looks at, at most, of the set of the key at an argument.
+pub(in crate::command) fn places_of(
+    id: CommandId,
+    args: &Args<'_>,
+    at: usize,
+    set: SortedSetRef<'_>,
+) -> usize {
+    let kind = Kind::of(id);
+    let request = (at == kind.key()).then(|| Request::parse(args, kind, Some(set)).ok());
+    request.flatten().map_or(0, |request| request.candidates(set))
+}
+
 fn search(call: &mut Call<'_>, kind: Kind) {
     call.answer(|call| {
-        let key = call.place(if kind == Kind::SearchStore { 2 } else { 1 });
-        let request = Request::parse(call, kind, key)?;
+        let (key, args) = (call.place(kind.key()), call.args);
+        let set = call.read_whole::<SortedSet>(key)?;
+        let request = Request::parse(&args, kind, set.found)?;
         if let Some(target) = request.target {
             let event = if kind == Kind::SearchStore { "geosearchstore" } else { "georadiusstore" };
-            let set = to_set(&request, &request.find(call.read_collection::<SortedSet>(key)?));
-            store_set(call, call.place(target), set, event);
+            let found = to_set(&request, &request.find(set.found));
+            store_set(call, call.place(target), found, event);
         } else {
-            let set = call.read_whole::<SortedSet>(key)?;
             let candidates = set.found.map_or(0, |set| request.candidates(set));
             set.answer(candidates, move |set, reply| answer(reply, &request, &request.find(set)));
         }

@@ -72,6 +72,10 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
             ("zmpop 2 none z min count 2000", "zmpop 1 z min count 10"),
             ("lpop l 9999", "lpop single"),
             ("lrem l 0 7", "lrem single 0 7"),
+            ("lrem l -1 1", "lrem l -2 8192"),
+            ("lpos l 1 rank 26", "lpos l 1 rank 25"),
+            ("lpos l none", "lpos l none maxlen 100"),
+            ("linsert l after 8192 a", "linsert l after 2 a"),
             ("zremrangebyscore z -inf +inf", "zremrangebyscore z -inf 10"),
             ("zremrangebyrank z 0 -1", "zremrangebyrank z wrong -1"),
             ("hgetall ending", "hgetall h"),
@@ -79,9 +83,13 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
             ("hrandfield ending -9223372036854775807", "hrandfield ending"),
             ("dump x", "dump z"),
             ("debug object h", "debug object few"),
-            ("georadius z 0 0 1 km store to", "georadius z 0 0 1 km"),
+            ("georadius z -180 -85 99 km store to", "georadius z -180 -85 99 km"),
+            (
+                "geosearchstore to z frommember 1 byradius 99 km",
+                "geosearchstore z z fromlonlat 9 9 byradius 9 km",
+            ),
             (&format!("hmget h{pairs}"), "hmget one f"),
-            (&format!("mget{}", numbers(100, 1)), "mget s"),
+            (&format!("mget{}", " s".repeat(100)), &format!("mget{}", numbers(100, 1))),
         ],
     );
     assert!(!is_lengthy(&bench, "rename h other", false), "without copies only a name changes");
@@ -103,7 +111,11 @@ fn a_string_is_changed_quickly_only_where_it_has_room() {
     }
     assert_pairs(
         &bench,
-        &[("append s more", "append edited more"), ("setrange edited 5000000 a", "setbit edited 16000000 1")],
+        &[
+            ("append s more", "append edited more"),
+            ("bitfield s set u8 0 1", "bitfield s get u8 0"),
+            ("setrange edited 5000000 a", "setbit edited 16000000 1"),
+        ],
     );
 }
 
@@ -124,7 +136,7 @@ fn of_a_stream_counts_what_is_left_to_be_read_or_pending() {
             ("xreadgroup group read c streams x 0", "xreadgroup group read other streams x 0"),
             ("xgroup destroy x read", "xgroup destroy x new"),
             ("xgroup delconsumer x read c", "xgroup delconsumer x read other"),
-            ("xpending x read idle 99 - + 1", "xpending x read - + 10"),
+            ("xpending x read idle 99 - + 9999", "xpending x read idle 99 - + 10"),
             ("xpending x read - + 9999", "xpending x read"),
             ("xinfo stream x full count 0", "xinfo stream x full"),
         ],

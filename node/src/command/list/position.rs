@@ -1,9 +1,44 @@
 //! Searching a list for items.
 
+use korum_protocol::command::CommandId;
+use korum_protocol::resp::Args;
+
 use super::End;
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::{Change, Classes, List, ListChange, ListRef};
+
+/// Items at the end of a list among which searches mostly end.
+const NEAR: usize = 1024;
+
+/// Will one of the three commands of this file have found all that it wants near the end at which it begins?
+pub(in crate::command) fn ends_soon(id: CommandId, args: &Args<'_>, list: ListRef<'_>) -> bool {
+    match id {
+        CommandId::LInsert => has_near(list, &args[3], 1, false),
+        CommandId::LRem => integer(&args[2]).is_ok_and(|count| {
+            count != 0 && has_near(list, &args[3], count.unsigned_abs() as usize, count < 0)
+        }),
+        _ => Search::parse(args).is_ok_and(|search| {
+            let wanted = search.count.unwrap_or(1).saturating_add(search.skip as usize);
+            search.length_max <= NEAR || has_near(list, &args[2], wanted, search.from == End::Back)
+        }),
+    }
+}
+
+/// Are so many of the items near an end equal to this one?
+pub fn has_near(list: ListRef<'_>, item: &[u8], count: usize, from_back: bool) -> bool {
+    count_equal(list, item, (count, NEAR), from_back) == count
+}
+
+/// How many items are equal to this one, up to `most`, among so many from an end.
+fn count_equal(list: ListRef<'_>, item: &[u8], (most, among): (usize, usize), from_back: bool) -> usize {
+    let is_equal = |found: &&[u8]| *found == item;
+    if from_back {
+        list.iter().rev().take(among).filter(is_equal).take(most).count()
+    } else {
+        list.iter().take(among).filter(is_equal).take(most).count()
+    }
+}
 
 /// `LINSERT key BEFORE|AFTER pivot item`
 pub fn linsert(call: &mut Call<'_>) {
@@ -42,10 +77,10 @@ pub fn lrem(call: &mut Call<'_>) {
             Ok(0) | Err(_) => usize::MAX,
             Ok(limit) => limit,
         };
-        let equal = |list: ListRef<'_>| list.iter().filter(|found| *found == item).take(limit).count();
+        let from_back = count < 0;
+        let equal = |list: ListRef<'_>| count_equal(list, item, (limit, usize::MAX), from_back);
         let removed = call.read_collection::<List>(place)?.map_or(0, equal);
         if removed > 0 {
-            let from_back = count < 0;
             call.change(place, Change::List(ListChange::RemoveEqual { item, limit: removed, from_back }));
             call.notify_removal(Classes::LIST, "lrem", place);
         }
@@ -66,11 +101,11 @@ struct Search {
 }
 
 impl Search {
-    fn parse(call: &Call<'_>) -> Result<Self, Stop> {
+    fn parse(args: &Args<'_>) -> Result<Self, Stop> {
         let mut search = Self { from: End::Front, skip: 0, count: None, length_max: usize::MAX };
         let mut index = 3;
-        while let Some(option) = call.args.get(index) {
-            let value = call.args.get(index + 1).ok_or(SYNTAX_ERROR)?;
+        while let Some(option) = args.get(index) {
+            let value = args.get(index + 1).ok_or(SYNTAX_ERROR)?;
             index += 2;
             if is(option, "rank") {
                 let rank = integer(value)?;
@@ -126,7 +161,7 @@ fn or_all(text: &[u8], otherwise: &'static str) -> Result<usize, Stop> {
 pub fn lpos(call: &mut Call<'_>) {
     call.answer(|call| {
         let (place, item) = (call.place(1), call.arg(2));
-        let search = Search::parse(call)?;
+        let search = Search::parse(&call.args)?;
         let (list, reply) = call.read_beside::<List>(place)?;
         let found = list.map_or_else(Vec::new, |list| search.run(list, item));
         if search.count.is_some() {

@@ -12,6 +12,9 @@ use crate::command::args::is;
 use crate::store::xstream::{Group, StreamId};
 use crate::store::{Stream, integer};
 
+/// Pending entries that are passed over in the time in which one is answered with.
+const PASSED_AS_ONE: usize = 5;
+
 /// Entries, also pending ones, that a command looks at of the stream of the key at an argument: at most, and not many more.
 pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> usize {
     use CommandId::*;
@@ -29,7 +32,10 @@ pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, 
             let read = |request: Request<'_>| read(&request, args.get(at + request.streams)?, stream);
             request.and_then(read).unwrap_or(0)
         }
-        XPending if args.get(3).is_some_and(|word| is(word, "idle")) => pending(args.get(8)),
+        XPending if args.get(3).is_some_and(|word| is(word, "idle")) => {
+            let pending = pending(args.get(8));
+            pending.min(number(7).unwrap_or(0)).max(pending / PASSED_AS_ONE)
+        }
         XPending => pending(args.get(6)).min(number(5).unwrap_or(0)),
         XGroupDestroy | XGroupDelConsumer => pending(args.get(4)),
         XInfoStream if args.len() > 5 => {

@@ -17,9 +17,7 @@ use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
 use crate::dispatch::transaction::{self, apart};
-use crate::dispatch::{
-    Caller, admit, alone, blocking, functions, glance, rights, scripts, short, slices, track,
-};
+use crate::dispatch::{Caller, admit, alone, blocking, functions, glance, rights, scripts, short, track};
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::ahead::{Next, WORTH_IT, short_requests};
@@ -255,7 +253,7 @@ impl Connection {
             {
                 Fate::Left(After::Alone(spec, length))
             }
-            Ok(spec) if length >= LARGE_REQUEST_BYTES || slices::has_many(spec, args) => {
+            Ok(spec) if length >= LARGE_REQUEST_BYTES || self.stride.is_outrun(spec, args) => {
                 Fate::Left(After::Large(spec, length))
             }
             Ok(spec) => {
@@ -300,7 +298,7 @@ impl Connection {
     }
 
     /// Runs a command. `plain_slot`: it is plain, and its key has this slot.
-    pub(in crate::net) fn run_command(
+    fn run_command(
         &mut self,
         view: &View,
         spec: &'static CommandSpec,
@@ -309,10 +307,29 @@ impl Connection {
         caller: Caller,
         plain_slot: Option<u16>,
     ) {
+        self.announce(spec, args, caller);
+        self.run_announced(view, spec, request, args, caller, plain_slot);
+    }
+
+    /// What is done once before a command, in however many slices it runs.
+    #[inline]
+    pub(in crate::net) fn announce(&mut self, spec: &CommandSpec, args: &Args<'_>, caller: Caller) {
         if self.session.tracking.is_some() {
             track::before(&self.node, spec, args, caller, &mut self.session, &self.place.client);
         }
         self.show(spec, args);
+    }
+
+    /// Runs that command, or a slice of it.
+    pub(in crate::net) fn run_announced(
+        &mut self,
+        view: &View,
+        spec: &'static CommandSpec,
+        request: Range<usize>,
+        args: &Args<'_>,
+        caller: Caller,
+        plain_slot: Option<u16>,
+    ) {
         let measure = Measure::begin(&self.node, spec, args);
         self.batch.open(request, caller);
         if let Some(slot) = plain_slot {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use korum_protocol::command::resolve;
+use korum_protocol::command::{Flags, resolve};
 use korum_protocol::id::NodeId;
 use korum_protocol::peer::piece::{PIECE_BYTES, STREAMS_MAX};
 use korum_protocol::resp::request::{Parsed, RequestParser};
@@ -14,7 +14,7 @@ use korum_protocol::rope::Rope;
 
 use super::super::ahead::short_requests;
 use super::super::measure::{Measure, note_late};
-use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError};
+use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError, Tenure};
 use super::answers::encode_batch;
 use super::waiting::Parkings;
 use super::{CANCEL, GLANCE, GOODBYE, REPLIES, TOLD, WAITING, glance, write_or_add, write_piece};
@@ -37,7 +37,7 @@ const REPLIES_BYTES_MAX: usize = 16 << 20;
 const HEAD_BYTES: usize = size_of::<u64>() + CALLER_BYTES;
 
 /// Serves the other end: runs what peers forward, and answers each batch as soon as it is settled.
-pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
+pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) {
     let PeerConnection { mut reader, mut writer, peer } = connection;
     let served = Arc::clone(&node);
     let number = node.clients.tracker.next_connection();
@@ -63,6 +63,9 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
                 come => come,
             };
             let Some(frame) = frame.map_err(|error| error.to_string())? else { break };
+            if tenure.is_over() {
+                return Err("the peer has opened a newer connection".into());
+            }
             match frame.kind {
                 GLANCE => {
                     let body = glance::answer(&node, &mut glancer, frame.body)?;
@@ -83,7 +86,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection) {
                 }
                 _ => {}
             }
-            let mut batch = spare.take().unwrap_or_else(|| Batch::new(random()));
+            let mut batch = spare.take().unwrap_or_else(|| Batch::new(random()).within(tenure.clone()));
             let body = frame.body.clone();
             let patience = node.config().limits.patience(frame.body.len());
             let id = run_frame(&node, &mut batch, frame.body, peer.node).await?;
@@ -230,10 +233,13 @@ async fn run_frame(
                 }
                 let view = node.view_guard();
                 batch.open(range, caller);
-                hands_back |=
-                    batch.reply_bytes() >= REPLIES_BYTES_MAX || batch.is_closed() || batch.is_tired(node);
+                let spec = resolve(&args);
+                // Nobody would send a message again.
+                let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
+                hands_back |= batch.reply_bytes() >= REPLIES_BYTES_MAX
+                    || batch.is_closed()
+                    || is_sent_again && batch.is_tired(node);
                 if !hands_back {
-                    let spec = resolve(&args);
                     let measure = match &spec {
                         Ok(spec) => Measure::begin(node, spec, &args),
                         Err(_) => Measure::begin_any(node, false),

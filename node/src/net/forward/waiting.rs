@@ -149,8 +149,8 @@ impl Parkings {
             lock(&desk.places).insert(id, Place::Line { _stays });
             tokio::spawn(async move {
                 batch.take_turns_until(&desk.node, &body, leaves).await;
-                let is_cancelled = lock(&desk.places).remove(&id).is_none();
-                desk.conclude(id, caller, batch, is_cancelled);
+                let has_left = lock(&desk.places).remove(&id).is_none();
+                desk.conclude(id, caller, batch, has_left);
             });
         } else {
             desk.conclude(id, caller, batch, false);
@@ -198,17 +198,15 @@ impl Drop for Parkings {
 
 impl Desk {
     /// A command has met its partition or left the line: who cancels it from now on finds its place. One that was lengthy
-    /// may have been cancelled while it ran.
-    fn conclude(self, id: u64, caller: Caller, batch: Box<Batch>, is_cancelled: bool) {
+    /// may have been cancelled while it ran, or lost its connection.
+    fn conclude(self, id: u64, caller: Caller, batch: Box<Batch>, has_left: bool) {
         let attempt = Attempt::of(&self.node, batch, caller);
-        match attempt {
-            Attempt::Parked(Parked { partition, era, ticket, .. }) if is_cancelled => {
+        if let Attempt::Parked(Parked { partition, era, ticket, .. }) = attempt {
+            // Also of one that has left: it is handed back, and its sender knows why.
+            lock(&self.places).insert(id, Place::Queue(partition, era, ticket));
+            if has_left {
                 unpark(&self.node, partition, era, ticket);
             }
-            Attempt::Parked(Parked { partition, era, ticket, .. }) => {
-                lock(&self.places).insert(id, Place::Queue(partition, era, ticket));
-            }
-            Attempt::Executed(_) | Attempt::ServedBefore => {}
         }
         tokio::spawn(async move {
             match attempt {

@@ -10,6 +10,7 @@ mod connection;
 mod cut;
 mod dial;
 mod handshake;
+mod latest;
 mod pool;
 mod rpc;
 mod server;
@@ -34,6 +35,7 @@ pub use cut::Cutter;
 pub use dial::{DialError, dial};
 pub use handshake::accept;
 pub use korum_protocol::peer::message::Purpose;
+pub use latest::{Latest, Tenure};
 pub use rpc::{OnEvent, PeerEvent, PeerRpc, RpcError, Trouble, serve_rpc};
 pub use server::{OnConnection, OnPeer, PeerHandlers, PeerServer, Reply, RpcHandler};
 

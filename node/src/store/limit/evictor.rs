@@ -157,7 +157,8 @@ impl Evictor {
             freed += bytes;
             looks += 1 + visit.keys + visit.evicted * LOOKS_PER_EVICTION;
             if let Some(rounds) = &mut self.rounds {
-                rounds.may_go += node.limit.with_loss((visit.bytes as u64).saturating_sub(bytes));
+                let left = (visit.bytes as u64).saturating_sub(bytes);
+                rounds.may_go += node.limit.freed_by(left, node.store().counted_bytes());
                 rounds.freed += bytes;
                 if self.hand.is_at_start() {
                     rounds.pass(node.store().len(), excess);
