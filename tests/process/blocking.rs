@@ -37,6 +37,21 @@ fn item(reply: &Reply) -> String {
 }
 
 #[test]
+fn who_closes_its_side_gets_what_is_there_and_nothing_that_comes_later() {
+    let cluster = Cluster::start(2);
+    let mut pusher = cluster.client(0);
+    for node in [0, 1] {
+        assert_eq!(pusher.call("RPUSH queue there").expect("RPUSH").integer(), Some(1));
+        let mut leaver = cluster.client(node);
+        leaver.send(b"BLPOP queue 0\r\nBLPOP queue 0\r\n").expect("sent");
+        leaver.finish().expect("half closed");
+        assert_eq!(item(&leaver.reply().expect("the first is served")), "there");
+        assert!(leaver.reply().is_err(), "the second has no answer");
+        wait_blocked(&cluster, 0);
+    }
+}
+
+#[test]
 fn whoever_waits_is_served_in_order_through_every_node() {
     let cluster = Cluster::start(3);
     for round in 0..6 {

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use korum_protocol::command::{CommandId, CommandSpec, Group, key_positions, resolve};
+use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions, resolve};
 use korum_protocol::resp::Args;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
@@ -44,6 +44,8 @@ enum Cost {
     Keys,
     /// The whole values of all its keys.
     Values(usize),
+    /// The smallest of the values that it reads, for each of them.
+    Common(usize),
     /// The items that it takes or answers with.
     Items(usize),
     /// The list that it searches.
@@ -73,9 +75,12 @@ impl Cost {
             HMGet | HGetDel => Self::Fields(ITEM),
             HGetEx => Self::Fields(ORDERED),
             MGet => Self::Keys,
-            Sort | SortRo | Lcs | BitCount | BitPos | BitOp | SInterCard | SInterStore | SUnionStore
-            | SDiffStore | ZInterCard | Debug => Self::Values(ITEM),
-            ZInterStore | ZUnionStore | ZDiffStore => Self::Values(ORDERED),
+            Sort | SortRo | Lcs | BitCount | BitPos | BitOp | SUnionStore | SDiffStore | Debug => {
+                Self::Values(ITEM)
+            }
+            ZUnionStore | ZDiffStore => Self::Values(ORDERED),
+            SInterCard | SInterStore | ZInterCard => Self::Common(ITEM),
+            ZInterStore => Self::Common(ORDERED),
             SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XGroupDestroy
             | XGroupDelConsumer | GeoSearchStore => Self::Items(ITEM),
             ZPopMin | ZPopMax | ZMPop | BzMPop | ZRemRangeByRank | ZRemRangeByScore | ZRemRangeByLex
@@ -93,9 +98,8 @@ impl Cost {
     fn of_answer(id: CommandId) -> Option<Self> {
         use CommandId::*;
         Some(match id {
-            HGetAll | HKeys | HVals | SMembers | SInter | SUnion | SDiff | ZUnion | ZInter | ZDiff | Dump => {
-                Self::Values(ITEM)
-            }
+            HGetAll | HKeys | HVals | SMembers | SUnion | SDiff | ZUnion | ZDiff | Dump => Self::Values(ITEM),
+            SInter | ZInter => Self::Common(ITEM),
             GeoSearch | GeoRadius | GeoRadiusRo | GeoRadiusByMember | GeoRadiusByMemberRo | HScan | SScan
             | ZScan | HRandField | SRandMember | ZRandMember | LRange | XRange | XRevRange | ZRange
             | ZRevRange | ZRangeByScore | ZRevRangeByScore | ZRangeByLex | ZRevRangeByLex => {
@@ -159,6 +163,11 @@ impl Prospect<'_> {
                 let may_be_long = args.len() * bytes_each >= KEYS_BYTES_MIN;
                 args.len() * ITEM
                     + if may_be_long { self.sum(|_, value| value.copied_bytes_each()) } else { 0 }
+            }
+            Cost::Common(each) => {
+                let read = || self.keys().filter(|&at| at > 1 || !self.spec.flags.contains(Flags::WRITE));
+                let least = read().map(|at| self.value(at).map_or(0, |value| whole(value, each))).min();
+                least.unwrap_or(0) * read().count()
             }
             Cost::Items(_)
                 if args.len() == 2 && matches!(self.spec.id, CommandId::LPop | CommandId::RPop) =>

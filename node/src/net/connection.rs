@@ -27,7 +27,7 @@ use tokio::io::AsyncWriteExt;
 use self::relay::Luck;
 use self::round::Seat;
 use super::ahead::Ahead;
-use super::clients::{Client, Flag, Place};
+use super::clients::{Flag, Place, Unblock};
 use super::intake::Turn;
 use super::measure::{Measure, note_late};
 use super::session::{PortKind, Session};
@@ -57,8 +57,8 @@ const USERS_WAIT: Duration = Duration::from_millis(300);
 const USERS_LOOK: Duration = Duration::from_millis(20);
 /// Longest time for the last word of a connection.
 const PARTING: Duration = Duration::from_secs(1);
-/// Pause between looks whether a client that waits and has sent more is still there. Before the first, what needs no
-/// waiting is answered: a client may send its last command, close its side, and read on.
+/// Pause between looks whether a client that waits and has sent more is still there. For as long after it has closed, what
+/// needs no waiting is answered: a client may send its last command, close its side, and read on.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// A connection and its buffers.
@@ -346,11 +346,24 @@ impl Connection {
         let measure = alone::is_work(spec).then(|| Measure::begin(&self.node, spec, &args));
         let waits = spec.id == CommandId::Wait || blocking::may_wait(spec, &args);
         let mut asker = Asker { session: &mut self.session, client };
-        let is_gone = tokio::select! {
+        let mut has_closed = false;
+        let on_close = || {
+            has_closed = true;
+            // It is answered with what it has taken already, and takes nothing more.
+            if spec.id != CommandId::Wait {
+                client.unblock(Unblock::Timeout);
+            }
+        };
+        let mut is_gone = tokio::select! {
             biased;
             () = alone::run(&self.node, spec, &args, caller, &mut asker, self.output.copied_mut()) => false,
-            () = until_gone(&mut self.socket, client, waits) => true,
+            () = until_closed(&mut self.socket, on_close), if waits => true,
+            () = client.killed() => true,
         };
+        if has_closed && blocking::park::is_nothing(self.output.copied_since(start)) {
+            self.output.truncate(start);
+            is_gone = true;
+        }
         if let Some(measure) = measure {
             measure.end(&self.node, &args, || Some(spec), || (client.address.to_string(), client.name()));
         }
@@ -369,18 +382,11 @@ impl Connection {
     }
 }
 
-/// Returns when somebody wants the connection closed, or when the other side has closed it while the command `waits`.
-/// What it sends meanwhile stays unread.
-async fn until_gone(socket: &mut Socket, client: &Client, waits: bool) {
-    tokio::select! {
-        () = until_closed(socket), if waits => {}
-        () = client.killed() => {}
-    }
-}
-
-async fn until_closed(socket: &mut Socket) {
-    tokio::time::sleep(LOOK_PAUSE).await;
+/// Tells when the other side has closed, and returns a while later. What it sends before that stays unread.
+async fn until_closed(socket: &mut Socket, on_close: impl FnOnce()) {
     while matches!(socket.has_more().await, Ok(true)) && !socket.is_ended().await {
         tokio::time::sleep(LOOK_PAUSE).await;
     }
+    on_close();
+    tokio::time::sleep(LOOK_PAUSE).await;
 }

@@ -65,6 +65,7 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
             ("rename h other", "rename s other"),
             ("copy z other", "copy few z replace"),
             ("zunionstore to 2 few z", "zunionstore to 2 few none"),
+            ("zinterstore few 2 z z", "zinterstore z 2 few z"),
             ("zrangestore to z 0 -1", "zrangestore z z 0 10"),
             ("bitcount s", "bitcount none"),
             ("spop long", "zpopmin z"),
