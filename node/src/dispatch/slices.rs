@@ -90,7 +90,8 @@ impl Slices {
             spec,
             width,
             next: 1,
-            stride,
+            // One more slice costs little beside the others.
+            stride: Stride(stride.0.min(FIRST_READ_MAX)),
             keys: 0,
             total: (args.len() - 1) / width,
             sum: 0,
