@@ -175,7 +175,9 @@ pub fn take_told(node: &Node, peer: NodeId, connection: u64, args: &Args<'_>) ->
         }
         (b"TRACKED", 2) => {
             let Some(request) = number(1) else { return false };
-            tracker.confirm(peer, request, connection);
+            if tracker.confirm(peer, request, connection) {
+                tracker.all_changed(&terms(node));
+            }
         }
         _ => return false,
     }

@@ -404,10 +404,15 @@ impl Client {
     pub fn unblock(&self, why: Unblock) -> bool {
         let blocked = self.has_flag(Flag::Blocked);
         if blocked {
-            self.unblock.store(why as u8, Relaxed);
-            self.wake();
+            self.wait_no_more(why);
         }
         blocked
+    }
+
+    /// The same for a command that runs and may not have begun to wait yet.
+    pub fn wait_no_more(&self, why: Unblock) {
+        self.unblock.store(why as u8, Relaxed);
+        self.wake();
     }
 
     /// Takes the reason to wake up, if one was given.

@@ -57,8 +57,8 @@ const USERS_WAIT: Duration = Duration::from_millis(300);
 const USERS_LOOK: Duration = Duration::from_millis(20);
 /// Longest time for the last word of a connection.
 const PARTING: Duration = Duration::from_secs(1);
-/// Pause between looks whether a client that waits and has sent more is still there. For as long after it has closed, what
-/// needs no waiting is answered: a client may send its last command, close its side, and read on.
+/// Pause between looks whether a client that waits and has sent more is still there. `WAIT` goes on for as long after it
+/// has closed: a client may send its last command, close its side, and read on.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// A connection and its buffers.
@@ -347,17 +347,20 @@ impl Connection {
         let waits = spec.id == CommandId::Wait || blocking::may_wait(spec, &args);
         let mut asker = Asker { session: &mut self.session, client };
         let mut has_closed = false;
-        let on_close = || {
+        let is_left = async {
+            until_closed(&mut self.socket).await;
             has_closed = true;
-            // It is answered with what it has taken already, and takes nothing more.
-            if spec.id != CommandId::Wait {
-                client.unblock(Unblock::Timeout);
+            if spec.id == CommandId::Wait {
+                return tokio::time::sleep(LOOK_PAUSE).await;
             }
+            // It is answered with what it has taken already, and takes nothing more.
+            client.wait_no_more(Unblock::Timeout);
+            std::future::pending().await
         };
         let mut is_gone = tokio::select! {
             biased;
             () = alone::run(&self.node, spec, &args, caller, &mut asker, self.output.copied_mut()) => false,
-            () = until_closed(&mut self.socket, on_close), if waits => true,
+            () = is_left, if waits => true,
             () = client.killed() => true,
         };
         if has_closed && blocking::park::is_nothing(self.output.copied_since(start)) {
@@ -382,11 +385,9 @@ impl Connection {
     }
 }
 
-/// Tells when the other side has closed, and returns a while later. What it sends before that stays unread.
-async fn until_closed(socket: &mut Socket, on_close: impl FnOnce()) {
+/// Returns when the other side has closed. What it sends before that stays unread.
+async fn until_closed(socket: &mut Socket) {
     while matches!(socket.has_more().await, Ok(true)) && !socket.is_ended().await {
         tokio::time::sleep(LOOK_PAUSE).await;
     }
-    on_close();
-    tokio::time::sleep(LOOK_PAUSE).await;
 }

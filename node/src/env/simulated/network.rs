@@ -40,8 +40,9 @@ pub fn network<T>(work: impl FnOnce(&mut Network) -> T) -> T {
 
 #[derive(Debug)]
 enum Event {
-    Bytes(u64, Vec<u8>),
-    End(u64),
+    /// Of a pipe, with their number among what was sent into it.
+    Bytes(u64, u64, Vec<u8>),
+    End(u64, u64),
     Reset(u64),
     Syn(u64, SocketAddr, SocketAddr),
     Answer(u64, bool),
@@ -51,7 +52,7 @@ impl Event {
     /// The connection that it belongs to.
     fn connection(&self) -> u64 {
         match self {
-            Self::Bytes(pipe, _) | Self::End(pipe) | Self::Reset(pipe) => pipe / 2,
+            Self::Bytes(pipe, ..) | Self::End(pipe, _) | Self::Reset(pipe) => pipe / 2,
             Self::Syn(dial, ..) | Self::Answer(dial, _) => *dial,
         }
     }
@@ -65,6 +66,11 @@ pub(super) struct Pipe {
     /// The other direction.
     twin: u64,
     arrived: VecDeque<u8>,
+    /// Events that were sent, and that have arrived.
+    sent: u64,
+    received: u64,
+    /// Those that have overtaken others, as happens when a wire begins or ceases to hold.
+    early: BTreeMap<u64, Event>,
     /// Written and not read yet.
     held_bytes: usize,
     /// Nothing is delivered before this.
@@ -75,6 +81,19 @@ pub(super) struct Pipe {
     reader_gone: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
+}
+
+impl Pipe {
+    /// The number of the next event that is sent.
+    fn number(&mut self) -> u64 {
+        self.sent += 1;
+        self.sent - 1
+    }
+
+    /// The next event, if it has come.
+    fn next_in_order(&mut self) -> Option<Event> {
+        self.early.remove(&self.received).inspect(|_| self.received += 1)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -165,7 +184,7 @@ impl Network {
                 } else if self.wire(from, to).held {
                     self.held.entry((from, to)).or_default().push_back(event);
                 } else {
-                    self.arrive(from, to, event);
+                    self.arrive_in_order(from, to, event);
                 }
             }
         }
@@ -275,7 +294,7 @@ impl Network {
             delay += self.chance.random_range(0..wire.late_us);
         }
         let mut due = self.now_us + delay;
-        if let Event::Bytes(id, _) | Event::End(id) | Event::Reset(id) = event
+        if let Event::Bytes(id, ..) | Event::End(id, _) | Event::Reset(id) = event
             && let Some(pipe) = self.pipes.get_mut(&id)
         {
             due = due.max(pipe.last_due);
@@ -286,6 +305,17 @@ impl Network {
         self.contents.insert(self.made, (from, to, event));
     }
 
+    fn arrive_in_order(&mut self, from: Ipv4Addr, to: Ipv4Addr, event: Event) {
+        let (Event::Bytes(id, number, _) | Event::End(id, number)) = event else {
+            return self.arrive(from, to, event);
+        };
+        let Some(pipe) = self.pipes.get_mut(&id) else { return self.arrive(from, to, event) };
+        pipe.early.insert(number, event);
+        while let Some(event) = self.pipes.get_mut(&id).and_then(Pipe::next_in_order) {
+            self.arrive(from, to, event);
+        }
+    }
+
     fn arrive(&mut self, from: Ipv4Addr, to: Ipv4Addr, event: Event) {
         self.delivered += 1;
         let now = self.now_us;
@@ -294,7 +324,7 @@ impl Network {
         self.note(&to.octets());
         tracing::trace!(target: "korum_sim::wire", trace = format_args!("{:016x}", self.trace), "{from} -> {to} {event:?}");
         match event {
-            Event::Bytes(id, bytes) => {
+            Event::Bytes(id, _, bytes) => {
                 self.note(&bytes);
                 let Some(pipe) = self.pipes.get_mut(&id) else { return };
                 if pipe.reader_gone {
@@ -306,7 +336,7 @@ impl Network {
                     self.woken.extend(pipe.reader.take());
                 }
             }
-            Event::End(id) => {
+            Event::End(id, _) => {
                 self.note(b"end");
                 let Some(pipe) = self.pipes.get_mut(&id) else { return };
                 pipe.ended = true;
@@ -353,6 +383,9 @@ impl Network {
             to,
             twin,
             arrived: VecDeque::new(),
+            sent: 0,
+            received: 0,
+            early: BTreeMap::new(),
             held_bytes: 0,
             last_due: 0,
             ended: false,

@@ -236,11 +236,12 @@ impl Tracker {
         self.interested.read().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
     }
 
-    /// Another node tells this one from now on, through one of its connections.
-    pub fn confirm(&self, peer: NodeId, request: u64, connection: u64) {
-        if request == self.request() {
-            self.confirmed().insert(peer, connection);
-        }
+    /// Another node tells this one from now on, through one of its connections. True if it was another one until now, on
+    /// which something may be left unread.
+    #[must_use]
+    pub fn confirm(&self, peer: NodeId, request: u64, connection: u64) -> bool {
+        request == self.request()
+            && self.confirmed().insert(peer, connection).is_some_and(|before| before != connection)
     }
 
     /// A connection from another node has ended. True if this node was told through it.

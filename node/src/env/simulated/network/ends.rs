@@ -132,8 +132,8 @@ impl Network {
             count = self.chance.random_range(1..count);
         }
         pipe.held_bytes += count;
-        let (from, to) = (pipe.from, pipe.to);
-        self.send(from, to, Event::Bytes(id, bytes[..count].to_vec()));
+        let (from, to, number) = (pipe.from, pipe.to, pipe.number());
+        self.send(from, to, Event::Bytes(id, number, bytes[..count].to_vec()));
         Some(Ok(count))
     }
 
@@ -142,8 +142,8 @@ impl Network {
         if let Some(pipe) = self.pipes.get_mut(&id)
             && !std::mem::replace(&mut pipe.end_sent, true)
         {
-            let (from, to) = (pipe.from, pipe.to);
-            self.send(from, to, Event::End(id));
+            let (from, to, number) = (pipe.from, pipe.to, pipe.number());
+            self.send(from, to, Event::End(id, number));
         }
     }
 
