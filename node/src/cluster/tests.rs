@@ -263,8 +263,7 @@ async fn a_node_that_lost_its_disk_is_a_new_node_and_the_old_one_is_down() {
     assert_ne!(back.cluster.id(), old);
     for node in nodes.iter().chain([&back]) {
         // The old one may have been forgotten by the time it is looked for.
-        let is_up = |view: &View, id| view.map.is_up(id);
-        node.sees("both", |view| !is_up(view, old) && is_up(view, back.cluster.id())).await;
+        node.sees("both", |view| !view.map.is_up(old) && view.map.is_up(back.cluster.id())).await;
     }
     until("a lease", || back.is_serving()).await;
 }

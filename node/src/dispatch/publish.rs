@@ -370,7 +370,7 @@ async fn tell(node: &Node, requests: &Rope, count: usize, until: Tick) -> Vec<An
         }
         node.changed_within(LOOK_AGAIN).await;
         let view = node.view();
-        open.retain(|peer| view.map.nodes.get(peer).is_some_and(|record| record.is_up()));
+        open.retain(|peer| view.map.is_up(*peer));
     }
 }
 

@@ -35,7 +35,7 @@ use super::socket::Socket;
 use crate::admin::stats::Counter;
 use crate::dispatch::keyless::Asker;
 use crate::dispatch::slices::Stride;
-use crate::dispatch::{Batch, alone, blocking, track};
+use crate::dispatch::{Batch, alone, blocking};
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::executor::{Effort, worker_number};
@@ -291,14 +291,9 @@ impl Connection {
         let is_settled = self.batch.is_settled(&self.node, done_at);
         if !is_settled || self.batch.has_tasks() || self.batch.has_published() {
             deadline = self.batch.finish(&self.node, input, deadline).await;
-            let (client, stats) = (&self.place.client, self.node.stats.of(worker_number()));
+            let client = &self.place.client;
             let whose = || (client.address.to_string(), client.name());
-            note_late(&self.node, &self.batch, input, whose, |id, took| {
-                stats.commands.called(id, 1);
-                if self.node.live.tracks_latency() {
-                    stats.commands.took(id, 1, took.as_nanos() as u64);
-                }
-            });
+            note_late(&self.node, &self.batch, input, whose, |id, took| self.count_call(id, Some(took)));
         }
         self.note_batch();
         if self.batch.is_plain() {
@@ -332,17 +327,14 @@ impl Connection {
     async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) {
         let mut parser = RequestParser::unlimited();
         let args = parser.whole(request).expect("a request that was parsed before");
-        self.show(spec, &args);
         let (caller, start) =
             (self.session.caller(self.node.config().cluster.consistency), self.output.mark());
+        self.announce(spec, &args, caller);
         let stats = self.node.stats.of(worker_number());
         stats.add_own(Counter::Commands, 1);
         let client = &self.place.client;
         let began = self.node.clock().now();
         client.touch(began, spec.full_name);
-        if self.session.tracking.is_some() {
-            track::before(&self.node, spec, &args, caller, &mut self.session, client);
-        }
         let measure = alone::is_work(spec).then(|| Measure::begin(&self.node, spec, &args));
         let waits = spec.id == CommandId::Wait || blocking::may_wait(spec, &args);
         let mut asker = Asker { session: &mut self.session, client };
@@ -370,10 +362,7 @@ impl Connection {
         if let Some(measure) = measure {
             measure.end(&self.node, &args, || Some(spec), || (client.address.to_string(), client.name()));
         }
-        stats.commands.called(spec.id, 1);
-        if !waits && self.node.live.tracks_latency() {
-            stats.commands.took(spec.id, 1, self.node.clock().now().since(began).as_nanos() as u64);
-        }
+        self.count_call(spec.id, (!waits).then(|| self.node.clock().now().since(began)));
         if let reply @ [b'-', ..] = self.output.copied_since(start) {
             stats.add_error_reply(reply);
             stats.commands.failed(spec.id, 1);

@@ -2,7 +2,7 @@
 //!
 //! For: one ordered connection to each peer, on which the batches of all client connections travel.
 //! Not here: what is forwarded and why (`dispatch`).
-//! Next: `serve` is the other end, `answers` what comes back.
+//! Next: `channel` keeps what is under way, `serve` is the other end, `answers` what comes back.
 //!
 //! ```text
 //! request  id u64 | caller 18 | requests, as RESP           (any number, one after the other)
@@ -21,14 +21,13 @@
 //! order, and a batch whose order matters waits for the answers of what must come first.
 
 mod answers;
+mod channel;
 mod glance;
 mod serve;
 mod waiting;
 
-use std::collections::VecDeque;
-use std::collections::hash_map::Entry;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use ahash::HashMap;
@@ -39,9 +38,10 @@ use korum_protocol::peer::piece::{PIECE_BYTES, STREAMS_MAX};
 use korum_protocol::rope::Rope;
 use rand::RngExt;
 use smallvec::SmallVec;
+use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio::sync::{Notify, oneshot};
 
+use self::channel::{Channel, Unsent};
 use super::peer::{Backoff, Cutter, FrameReader, FrameWriter, PeerConnection, Purpose, dial};
 use crate::config::transfer_time;
 use crate::dispatch::caller::CALLER_BYTES;
@@ -69,8 +69,6 @@ const WAITING: u8 = 5;
 const CANCEL: u8 = 6;
 /// Frame kind: keys whose values are told at once, or not at all.
 const GLANCE: u8 = 7;
-/// Unsent bytes at which a peer's connection takes no more: the batch waits and tries again.
-const OUTBOX_BYTES_MAX: usize = 64 << 20;
 /// Bytes of a frame of requests or replies, unless it carries a single longer one: it is not cut.
 pub const FRAME_BYTES: usize = PIECE_BYTES;
 /// Bytes before the requests of a frame.
@@ -131,213 +129,6 @@ impl Pending {
 #[derive(Default)]
 pub struct Forwards {
     by_peer: RwLock<HashMap<NodeId, Arc<Channel>>>,
-}
-
-/// A batch that waits for its answers.
-struct Waiting {
-    /// Requests that were sent.
-    count: usize,
-    /// What has come, if not all came at once.
-    answers: Vec<Option<Answer>>,
-    sender: oneshot::Sender<Outcome>,
-}
-
-/// One connection to one peer.
-pub struct Channel {
-    state: Mutex<State>,
-    appended: Notify,
-    /// A batch has had no answer in time.
-    doubted: Notify,
-    ids: AtomicU64,
-    is_closed: AtomicBool,
-    /// How many pieces of long answers, of any batch, have come.
-    pieces: Arc<AtomicU64>,
-    /// Of the peer protocol, as it is spoken here.
-    version: u8,
-}
-
-/// A frame on its way to the writer.
-struct Unsent {
-    /// The batch's.
-    id: u64,
-    kind: u8,
-    /// What stands before the requests.
-    head: Head,
-    requests: Rope,
-}
-
-/// The longest is that of a command that waits.
-type Head = SmallVec<[u8; REQUEST_HEADER_BYTES + 17]>;
-
-impl Unsent {
-    fn new(id: u64, kind: u8, behind_id: &[&[u8]], requests: Rope) -> Self {
-        let mut head = Head::from_slice(&id.to_be_bytes());
-        behind_id.iter().for_each(|part| head.extend_from_slice(part));
-        Self { id, kind, head, requests }
-    }
-
-    fn len(&self) -> usize {
-        self.head.len() + self.requests.len()
-    }
-}
-
-#[derive(Default)]
-struct State {
-    /// What the writer has not taken yet.
-    unsent: VecDeque<Unsent>,
-    /// Some of what was told found no room.
-    has_lost: bool,
-    /// Requests that nobody answers, in bodies of frames that are not cut.
-    told: VecDeque<Rope>,
-    unsent_bytes: usize,
-    /// Bytes of large ones that the writer has taken and not yet written.
-    large_bytes: usize,
-    /// Who waits, by the batch's id.
-    waiting: HashMap<u64, Waiting>,
-    is_closed: bool,
-}
-
-impl State {
-    /// Takes answers to the requests of a batch from `first` on, and hands all of them on once none is missing. Those of a
-    /// batch whose deadline has passed are heard by nobody.
-    fn take(&mut self, id: u64, first: usize, mut answers: Answers) -> Result<(), &'static str> {
-        let Entry::Occupied(mut entry) = self.waiting.entry(id) else { return Ok(()) };
-        let waiting = entry.get_mut();
-        let until = first.checked_add(answers.len()).filter(|&until| until <= waiting.count);
-        let until = until.ok_or("more replies than requests")?;
-        if answers.len() < waiting.count {
-            waiting.answers.resize(waiting.count, None);
-            for (place, answer) in waiting.answers[first..until].iter_mut().zip(answers) {
-                *place = Some(answer);
-            }
-            if waiting.answers.contains(&None) {
-                return Ok(());
-            }
-            answers = std::mem::take(&mut waiting.answers).into_iter().flatten().collect();
-        }
-        let _ = entry.remove().sender.send(Ok(answers));
-        Ok(())
-    }
-}
-
-impl Channel {
-    fn new(reader: &FrameReader) -> Self {
-        Self {
-            pieces: reader.pieces(),
-            version: reader.version(),
-            state: Mutex::default(),
-            appended: Notify::new(),
-            doubted: Notify::new(),
-            ids: AtomicU64::new(1),
-            is_closed: AtomicBool::new(false),
-        }
-    }
-
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The next frame for the writer, which has `large_bytes` under way.
-    fn take_unsent(&self, large_bytes: usize) -> Option<Unsent> {
-        let mut state = self.state();
-        state.large_bytes = large_bytes;
-        let frame = state.unsent.pop_front()?;
-        state.unsent_bytes -= frame.len();
-        Some(frame)
-    }
-
-    /// Appends a frame whose `count` answers are waited for: its number, the parts of `head`, and `requests`. Gives that
-    /// number, and where the answers come; `None` if the connection takes no more.
-    fn ask(
-        &self,
-        kind: u8,
-        head: &[&[u8]],
-        requests: Rope,
-        count: usize,
-    ) -> Option<(u64, oneshot::Receiver<Outcome>)> {
-        let frame = Unsent::new(self.ids.fetch_add(1, Ordering::Relaxed), kind, head, requests);
-        let (id, (sender, receiver)) = (frame.id, oneshot::channel());
-        {
-            let mut state = self.state();
-            if state.is_closed || state.unsent_bytes + state.large_bytes > OUTBOX_BYTES_MAX {
-                return None;
-            }
-            state.unsent_bytes += frame.len();
-            state.waiting.insert(id, Waiting { count, answers: Vec::new(), sender });
-            state.unsent.push_back(frame);
-        }
-        self.appended.notify_one();
-        Some((id, receiver))
-    }
-
-    /// Tells the peer that nobody waits for a batch or a command any more.
-    fn cancel(&self, id: u64) {
-        let frame = Unsent::new(id, CANCEL, &[], Rope::new());
-        let mut state = self.state();
-        if !state.is_closed {
-            state.unsent_bytes += frame.len();
-            state.unsent.push_back(frame);
-        }
-        drop(state);
-        self.appended.notify_one();
-    }
-
-    /// The next body of what nobody answers.
-    fn take_told(&self) -> Option<Rope> {
-        let mut state = self.state();
-        let Some(body) = state.told.pop_front() else {
-            // Whatever was lost, caches are told to trust nothing.
-            return std::mem::take(&mut state.has_lost).then(track::everything);
-        };
-        state.unsent_bytes -= body.len();
-        Some(body)
-    }
-
-    fn tell(&self, requests: &Rope) {
-        let mut state = self.state();
-        let waiting = state.unsent_bytes + state.large_bytes;
-        if state.is_closed {
-            return;
-        }
-        if waiting + requests.len() > OUTBOX_BYTES_MAX {
-            state.has_lost = true;
-            return;
-        }
-        state.unsent_bytes += requests.len();
-        match state.told.back_mut() {
-            Some(last) if last.len() + requests.len() <= FRAME_BYTES => last.append(requests),
-            _ => state.told.push_back(requests.clone()),
-        }
-        drop(state);
-        self.appended.notify_one();
-    }
-
-    /// The peer has executed nothing of what it has not answered.
-    fn hand_back(&self) {
-        let mut state = self.state();
-        for (_, waiting) in state.waiting.drain() {
-            let _ = waiting.sender.send(Err(ForwardError::NotSent));
-        }
-    }
-
-    /// Takes nothing more; what was not taken for writing is handed back.
-    fn close(&self) {
-        let mut state = self.state();
-        state.is_closed = true;
-        self.is_closed.store(true, Ordering::Release);
-        let unsent = std::mem::take(&mut state.unsent);
-        for frame in unsent.into_iter().filter(|frame| frame.kind != CANCEL) {
-            if let Some(waiting) = state.waiting.remove(&frame.id) {
-                let _ = waiting.sender.send(Err(ForwardError::NotSent));
-            }
-        }
-        state.told.clear();
-    }
-
-    /// Dropping those who wait tells them that the outcome is unknown.
-    fn give_up(&self) {
-        self.state().waiting.clear();
-    }
 }
 
 impl Forwards {
@@ -495,8 +286,7 @@ async fn read_replies(channel: &Channel, reader: &mut FrameReader) -> Result<(),
         let id = body.try_get_u64().map_err(|error| error.to_string())?;
         let first = body.try_get_u32().map_err(|error| error.to_string())? as usize;
         let answers = Answers::decode(body).ok_or("malformed replies")?;
-        let mut state = channel.state();
-        state.take(id, first, answers)?;
+        channel.take_answers(id, first, answers)?;
     }
     Ok(())
 }

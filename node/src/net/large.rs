@@ -53,11 +53,7 @@ impl Connection {
                 self.output.clear();
             }
             self.stride = slices.finish(caller, reply, &mut self.output);
-            let stats = &self.node.stats.of(worker_number()).commands;
-            stats.called(spec.id, 1);
-            if self.node.live.tracks_latency() {
-                stats.took(spec.id, 1, self.node.clock().now().since(began).as_nanos() as u64);
-            }
+            self.count_call(spec.id, Some(self.node.clock().now().since(began)));
             if self.session.end_command() {
                 self.output.clear();
             }
@@ -92,7 +88,7 @@ impl Connection {
         self.batch.begin(&self.node);
         self.batch.set_source(source);
         let caller = self.session.caller(self.node.config().cluster.consistency);
-        self.run_announced(&view, spec, 0..request.len(), args, caller, None);
+        self.run_command(&view, spec, 0..request.len(), args, caller, None);
         let done_at = self.node.clock().now();
         if is_whole {
             self.end_command();

@@ -70,7 +70,7 @@ pub fn tasks(view: &View, me: NodeId) -> Vec<Task> {
     let mut tasks = Vec::new();
     let cutovers = view.cutovers();
     for (partition, row) in view.exceptions().filter(|(_, row)| row.primary == Some(me)) {
-        let up = |id: &NodeId| view.map.nodes.get(id).is_some_and(|node| node.is_up());
+        let up = |id: &NodeId| view.map.is_up(*id);
         let members = || row.replica_set.iter().copied().filter(up);
         let missing: Vec<NodeId> = members().filter(|id| !row.holders.contains(id)).collect();
         let in_the_end = cutovers.holders_after(partition, &missing);

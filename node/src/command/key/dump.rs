@@ -17,18 +17,18 @@ pub fn dump(call: &mut Call<'_>) {
     let Some(entry) = call.looks.read(call.keyspace, place, call.now_ms, call.effects) else {
         return call.reply.null();
     };
-    if call.later.is_some() && entry.heap_bytes() >= LARGE_VALUE_BYTES {
-        let shared = match entry.value() {
-            ValueRef::String(_) => {
-                call.keyspace.share(place).map(|bytes| Value::String(StringValue::Bytes(bytes)))
-            }
-            value => value.shared(),
-        };
-        if let Some(value) = shared {
-            return call.put_off(move |reply| reply.bulk(&rdb::dump(value.as_ref())));
-        }
+    if call.later.is_none() || entry.heap_bytes() < LARGE_VALUE_BYTES {
+        return call.reply.bulk(&rdb::dump(entry.value()));
     }
-    if let Some(entry) = call.keyspace.peek(place.key, 0) {
+    let shared = match entry.value() {
+        ValueRef::String(_) => {
+            call.keyspace.share(place).map(|bytes| Value::String(StringValue::Bytes(bytes)))
+        }
+        value => value.shared(),
+    };
+    if let Some(value) = shared {
+        call.put_off(move |reply| reply.bulk(&rdb::dump(value.as_ref())));
+    } else if let Some(entry) = call.keyspace.peek(place.key, 0) {
         call.reply.bulk(&rdb::dump(entry.value()));
     }
 }

@@ -1,3 +1,5 @@
+//! Which commands are taken for lengthy, each beside a like one that is not.
+
 use korum_protocol::resp::request::RequestParser;
 
 use super::*;

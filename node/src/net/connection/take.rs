@@ -165,6 +165,7 @@ impl Connection {
                 && is_plain
                 && !self.node.clients.may_hold_back()
             {
+                self.announce(spec, &args, caller);
                 self.run_command(&view, spec, range, &args, caller, Some(slot));
                 last = Some(spec.full_name);
                 self.end_command();
@@ -257,6 +258,7 @@ impl Connection {
                 Fate::Left(After::Large(spec, length))
             }
             Ok(spec) => {
+                self.announce(spec, args, caller);
                 self.run_command(view, spec, range, args, caller, None);
                 Fate::Run(Some(spec.full_name))
             }
@@ -297,20 +299,6 @@ impl Connection {
             && !self.node.live.measures(true)
     }
 
-    /// Runs a command. `plain_slot`: it is plain, and its key has this slot.
-    fn run_command(
-        &mut self,
-        view: &View,
-        spec: &'static CommandSpec,
-        request: Range<usize>,
-        args: &Args<'_>,
-        caller: Caller,
-        plain_slot: Option<u16>,
-    ) {
-        self.announce(spec, args, caller);
-        self.run_announced(view, spec, request, args, caller, plain_slot);
-    }
-
     /// What is done once before a command, in however many slices it runs.
     #[inline]
     pub(in crate::net) fn announce(&mut self, spec: &CommandSpec, args: &Args<'_>, caller: Caller) {
@@ -320,8 +308,8 @@ impl Connection {
         self.show(spec, args);
     }
 
-    /// Runs that command, or a slice of it.
-    pub(in crate::net) fn run_announced(
+    /// Runs a command that was announced, or a slice of it. `plain_slot`: it is plain, and its key has this slot.
+    pub(in crate::net) fn run_command(
         &mut self,
         view: &View,
         spec: &'static CommandSpec,
@@ -353,8 +341,17 @@ impl Connection {
         self.batch.count_calls(stats, busy, self.node.live.tracks_latency());
     }
 
+    /// Counts a command that no batch counts; `took`: unless it may have waited.
+    pub(in crate::net) fn count_call(&self, id: CommandId, took: Option<Duration>) {
+        let stats = &self.node.stats.of(worker_number()).commands;
+        stats.called(id, 1);
+        if let Some(took) = took.filter(|_| self.node.live.tracks_latency()) {
+            stats.took(id, 1, took.as_nanos() as u64);
+        }
+    }
+
     /// Shows a command to those who watch what comes in.
-    pub(super) fn show(&self, spec: &CommandSpec, args: &Args<'_>) {
+    fn show(&self, spec: &CommandSpec, args: &Args<'_>) {
         let monitors = &self.node.clients.monitors;
         let is_secret = matches!(spec.id, CommandId::Auth | CommandId::Hello);
         if monitors.has_any() && !is_secret {
