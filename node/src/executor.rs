@@ -15,12 +15,12 @@ use std::time::Duration;
 #[cfg(not(feature = "sim"))]
 use tokio::runtime::Builder;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinHandle;
 
 use crate::env::{Clock, Tick};
 
-/// Stack of a worker: twice what Redis' own thread has, since a script may nest calls of C functions, some with buffers
+/// Stack of a thread: twice what Redis' own thread has, since a script may nest calls of C functions, some with buffers
 /// of 8 KiB, 200 deep. Only what is used takes memory.
 #[cfg(not(feature = "sim"))]
 const STACK_BYTES: usize = 16 << 20;
@@ -72,13 +72,19 @@ impl Courtesy {
 
 thread_local! {
     static COURTESY: Cell<Courtesy> = const { Cell::new(Courtesy { next: Tick(0) }) };
-    static WORKER: Cell<usize> = const { Cell::new(0) };
+    static WORKER: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
-/// The number of the worker thread that asks, from 0; 0 on any other thread.
+/// The number of the worker thread that asks, from 0; `None` on any other thread.
+#[must_use]
+pub fn worker() -> Option<usize> {
+    WORKER.get()
+}
+
+/// The same, with 0 on any other thread.
 #[must_use]
 pub fn worker_number() -> usize {
-    WORKER.get()
+    worker().unwrap_or(0)
 }
 
 /// Runs what blocks on the disk, or takes long, on a thread where that stalls nobody.
@@ -99,6 +105,13 @@ pub async fn blocking<T: Send + 'static>(
 #[cfg(feature = "sim")]
 pub async fn blocking<T>(work: impl FnOnce() -> T) -> Result<T, tokio::task::JoinError> {
     Ok(work())
+}
+
+/// Drops what may be large where [`blocking`] runs; for those that have no node, and so no janitor.
+pub fn drop_aside(value: impl Send + 'static) {
+    if let Ok(runtime) = Handle::try_current() {
+        runtime.spawn(blocking(move || drop(value)));
+    }
 }
 
 /// How long a task has worked since it last let others: what is always ready is never interrupted.
@@ -128,6 +141,7 @@ pub struct Executor {
     workers: Vec<Handle>,
     aside: Handle,
     next: AtomicUsize,
+    interpreters: Arc<Semaphore>,
     stop: watch::Sender<bool>,
 }
 
@@ -141,7 +155,10 @@ impl Executor {
         let (stop, _) = watch::channel(false);
         let start = |number: Option<usize>| {
             let mut runtime = Builder::new_current_thread();
-            runtime.max_blocking_threads(BLOCKING_MAX).on_thread_start(give_way);
+            runtime
+                .max_blocking_threads(BLOCKING_MAX)
+                .thread_stack_size(STACK_BYTES)
+                .on_thread_start(give_way);
             let runtime = runtime.enable_all().build()?;
             let handle = runtime.handle().clone();
             let mut stopped = stop.subscribe();
@@ -149,7 +166,7 @@ impl Executor {
             let thread = std::thread::Builder::new().name(name).stack_size(STACK_BYTES);
             thread.spawn(move || {
                 match number {
-                    Some(number) => WORKER.set(number),
+                    Some(_) => WORKER.set(number),
                     None => give_way(),
                 }
                 // Either a stop or the end of the executor ends the thread, and with it its tasks.
@@ -160,7 +177,8 @@ impl Executor {
         };
         let workers = (0..count.max(1)).map(|number| start(Some(number))).collect::<io::Result<_>>()?;
         let aside = start(None)?;
-        Ok(Arc::new(Self { workers, aside, next: AtomicUsize::new(0), stop }))
+        let interpreters = Arc::new(Semaphore::new(count.max(1)));
+        Ok(Arc::new(Self { workers, aside, interpreters, next: AtomicUsize::new(0), stop }))
     }
 
     /// Lets the present runtime be the only worker: in a simulation one thread runs everything.
@@ -173,6 +191,7 @@ impl Executor {
             workers: vec![Handle::current()],
             aside: Handle::current(),
             next: AtomicUsize::new(0),
+            interpreters: Arc::new(Semaphore::new(1)),
             stop: watch::channel(false).0,
         }))
     }
@@ -211,6 +230,12 @@ impl Executor {
         F::Output: Send + 'static,
     {
         self.aside.spawn(task)
+    }
+
+    /// Waits for the right to run a lengthy script. As many have it as there are workers: more would share the processors,
+    /// all come to their time limit, and each take an interpreter's memory.
+    pub async fn interpreter(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.interpreters).acquire_owned().await.ok()
     }
 
     /// Has every thread do something, each when its turn comes.

@@ -28,6 +28,7 @@ use crate::command::server::Shutdown;
 use crate::command::topology::TopologyCache;
 use crate::config::Config;
 use crate::config::live::Live;
+use crate::dispatch::blocking::booths::Booths;
 use crate::dispatch::blocking::park::Gauge;
 use crate::env::random::random;
 use crate::env::{Clock, Tick};
@@ -77,6 +78,8 @@ pub struct Node {
     pub clients: Arc<Registry>,
     /// How many commands wait here for something to come.
     pub parked: Arc<Gauge>,
+    /// Under which names those of its own clients are known elsewhere.
+    pub booths: Booths,
     /// Its settings.
     pub live: Live,
     /// What is counted.
@@ -151,6 +154,7 @@ impl Node {
             keepers: Mutex::default(),
             clients: Arc::default(),
             parked: Arc::default(),
+            booths: Booths::default(),
             live,
             slowlog: SlowLog::default(),
             latency: Latency::default(),

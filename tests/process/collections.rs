@@ -131,7 +131,19 @@ fn large_collections_are_copied_to_a_joining_node_while_they_are_written() {
         copy.patience(Duration::from_secs(60)).expect("a deadline");
         assert!(copy.call("READONLY").expect("READONLY").is_ok());
     }
-    for (key, _) in KINDS {
+    // A copy leaves lengthy reads to the primary, and a stream's `DUMP` is one.
+    let mut after = "-".to_owned();
+    for page in 0.. {
+        let [one, other] = [0, 1]
+            .map(|at| copies[at].call(&format!("XRANGE c:stream {after} + COUNT 1000")).expect("XRANGE"));
+        assert!(one == other, "the stream is another one on the copy, behind {after}");
+        let Some(last) = one.items().last() else {
+            assert!(page >= count / 1000, "the stream is there");
+            break;
+        };
+        after = format!("({}", last.items()[0].text());
+    }
+    for (key, _) in KINDS.into_iter().filter(|(_, command)| *command != "XADD") {
         let mut dumps = copies.iter_mut().map(|copy| copy.call(&format!("DUMP {key}")).expect("DUMP"));
         let (one, other) = (dumps.next().expect("two"), dumps.next().expect("two"));
         let Reply::Bulk(bytes) = &one else { panic!("{key}: {one:?}") };

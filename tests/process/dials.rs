@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::network::Way;
+use korum_tests::harness::resp::{Connection, request};
 use korum_tests::harness::{alone, wait};
 
 /// Until then attempts may be quick.
@@ -63,23 +64,52 @@ fn a_connection_on_which_a_length_was_damaged_is_dialed_anew() {
     assert_eq!(counted, 2);
 }
 
+/// A write of `key` stays on the way, and all that follows it on the forward connection.
+fn hold_up(cluster: &Cluster, client: &mut Connection, key: &str) {
+    cluster.network().hold_back(b"stale");
+    let lost = client.call(&format!("SET {key} stale")).expect("an answer");
+    assert!(lost.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{lost:?}");
+}
+
+fn until_forwarded(client: &mut Connection, key: &str) {
+    wait::until("it is forwarded again", PATIENCE, || {
+        let reply = client.call(&format!("SET {key} last")).expect("an answer");
+        if reply.is_ok() { Ok(()) } else { Err(format!("{reply:?}")) }
+    });
+}
+
 #[test]
 fn what_lay_unread_on_a_connection_that_was_given_up_undoes_no_later_write() {
     let _alone = alone();
     let cluster = Cluster::start_networked(2, &["--request-timeout", "1s"]);
     let (key, mut client) = (cluster.key_of("late", 1), cluster.client(0));
     assert!(client.call(&format!("SET {key} first")).expect("SET").is_ok());
-    cluster.network().hold_back(b"stale");
-    let lost = client.call(&format!("SET {key} stale")).expect("an answer");
-    assert!(lost.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{lost:?}");
-    wait::until("it is forwarded again", PATIENCE, || {
-        let reply = client.call(&format!("SET {key} last")).expect("an answer");
-        if reply.is_ok() { Ok(()) } else { Err(format!("{reply:?}")) }
-    });
+    hold_up(&cluster, &mut client, &key);
+    until_forwarded(&mut client, &key);
     cluster.network().heal();
     wait::until("the old connection has ended", PATIENCE, || {
         let log = cluster.log(1);
         if log.contains("forward connection ended") { Ok(()) } else { Err(log) }
     });
     assert_eq!(client.call(&format!("GET {key}")).expect("GET").text(), "last");
+}
+
+#[test]
+fn who_waits_on_a_connection_that_was_given_up_takes_nothing() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(2, &["--request-timeout", "1s"]);
+    let (key, queue) = (cluster.key_of("late", 1), cluster.key_of("queue", 1));
+    let (mut client, mut waiter) = (cluster.client(0), cluster.client(0));
+    waiter.send(&request(&format!("BLPOP {queue} 0"))).expect("BLPOP");
+    wait::so("it waits", || cluster.figure("commands_waiting") == 1);
+    // Its node cancels the command behind that write, where the other does not hear it.
+    cluster.network().hold_back(b"stale");
+    let mut ahead = cluster.client(0);
+    ahead.patience(Duration::from_millis(200)).expect("a deadline");
+    assert!(ahead.call(&format!("SET {key} stale")).is_err());
+    drop(waiter);
+    hold_up(&cluster, &mut client, &key);
+    until_forwarded(&mut client, &key);
+    assert_eq!(client.call(&format!("RPUSH {queue} item")).expect("RPUSH").integer(), Some(1));
+    assert_eq!(client.call(&format!("LLEN {queue}")).expect("LLEN").integer(), Some(1));
 }

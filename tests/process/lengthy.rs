@@ -101,6 +101,46 @@ fn a_pipeline_that_is_lengthy_only_as_a_whole_lets_others_in_between() {
 }
 
 #[test]
+fn a_script_that_has_taken_long_once_holds_up_no_other_partition_again() {
+    let _alone = alone();
+    let (cluster, primary, other) = with_set(100_000, "20s");
+    let near = cluster.key_of("near", primary);
+    patient(&cluster, primary).call("CONFIG SET lua-time-limit 15000").expect("CONFIG");
+    let scripts =
+        ["for n = 1, 3e7 do end return 1", "return #redis.call('SORT', KEYS[1], 'ALPHA', 'LIMIT', 0, 1)"];
+    for (node, script) in [primary, other].into_iter().zip(scripts) {
+        let run = || {
+            let eval = ["EVAL", script, "1", "{big}set"].map(Vec::from).to_vec();
+            assert_eq!(patient(&cluster, node).pipeline(&[eval]).expect("EVAL")[0].integer(), Some(1));
+        };
+        run();
+        let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], run);
+        assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
+    }
+}
+
+#[test]
+fn lengthy_scripts_that_come_at_once_each_have_all_of_their_time() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--threads", "1", "--request-timeout", "60s"]);
+    let run = |key: usize| {
+        let eval = ["EVAL", "for n = 1, 3e7 do end return 1", "1", &key.to_string()].map(Vec::from).to_vec();
+        patient(&cluster, 0).pipeline(&[eval]).expect("EVAL").remove(0)
+    };
+    let limit =
+        |ms: u128| patient(&cluster, 0).call(&format!("CONFIG SET lua-time-limit {ms}")).expect("CONFIG");
+    limit(60_000);
+    let began = Instant::now();
+    run(0);
+    limit(3 * began.elapsed().as_millis());
+    thread::scope(|scope| {
+        for key in 0..16 {
+            scope.spawn(move || assert_eq!(run(key), Reply::Integer(1)));
+        }
+    });
+}
+
+#[test]
 fn a_short_write_that_takes_long_holds_up_no_replica_either() {
     let _alone = alone();
     let cluster = Cluster::start_with(2, &["--threads", "1", "--request-timeout", "20s"]);

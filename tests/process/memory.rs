@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use korum_tests::harness::cluster::{Cluster, resident_bytes};
-use korum_tests::harness::resp::Connection;
+use korum_tests::harness::resp::{Connection, request};
 use korum_tests::harness::{alone, wait};
 
 /// Sends these lines for each number, which stands for `#` in them.
@@ -68,10 +68,66 @@ fn scripts_and_what_clients_keep_take_a_part_of_the_limit() {
 }
 
 #[test]
-fn of_the_commands_that_a_client_has_waited_in_only_the_last_is_remembered() {
+fn a_far_offset_for_which_there_is_no_room_is_refused_and_costs_no_key() {
+    let cluster = Cluster::start_with(2, &["--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru"]);
+    let mut client = cluster.client(0);
+    repeat(&mut client, &["SET # v"], 0..1_000);
+    for line in [
+        "SETBIT far 800000000 1",
+        "SETRANGE far 100000000 v",
+        "BITFIELD far SET u8 800000000 1",
+        "EVAL redis.call('SETBIT',KEYS[1],8e8,1) 1 far",
+    ] {
+        let reply = client.call(line).expect("an answer");
+        assert!(reply.error().is_some_and(|text| text.starts_with("OOM")), "{line}: {reply:?}");
+    }
+    repeat(&mut client, &["MULTI"], 0..1);
+    repeat(&mut client, &["SETRANGE {far}# 10000000 v"], 0..10);
+    let done = client.call("EXEC").expect("an answer");
+    assert!(format!("{done:?}").contains("OOM"), "{done:?}");
+    // None is made for what will not be written.
+    assert!(
+        client
+            .call("SETBIT far 800000000 7")
+            .expect("an answer")
+            .error()
+            .is_some_and(|text| text.starts_with("ERR bit"))
+    );
+    repeat(
+        &mut client,
+        &["WATCH {far}", "SET {far} v", "DEL {far}", "MULTI", "SETBIT {far} 800000000 1"],
+        0..1,
+    );
+    let done = client.call("EXEC").expect("an answer");
+    assert!(done.error().is_none() && done.items().is_empty(), "{done:?}");
+    // Room is asked for once for each string, and only for what it lacks.
+    repeat(&mut client, &["MULTI"], 0..1);
+    repeat(&mut client, &["SETRANGE near 10000000 #"], 0..10);
+    assert!(client.call("EXEC").expect("an answer").items().iter().all(|reply| reply.integer().is_some()));
+    assert_eq!(client.call("DBSIZE").expect("DBSIZE").integer(), Some(1_001));
+}
+
+#[test]
+fn subscriptions_and_keys_that_are_waited_for_count_as_their_clients_memory() {
+    let cluster = Cluster::start_with(1, &["--maxmemory-clients", "4mb"]);
+    let names: String = (0..50_000).map(|name| format!(" {{q}}{name}")).collect();
+    for (closed, line) in (1..).zip([format!("SUBSCRIBE{names}"), format!("BLPOP{names} 0")]) {
+        let mut client = cluster.client(0);
+        client.send(&request(&line)).expect("it is sent");
+        // It reads all that it is sent, so replies are not what it is closed for.
+        while client.reply().is_ok() {}
+        wait::so("it is closed", || cluster.figure("evicted_clients") == closed);
+    }
+}
+
+#[test]
+fn of_commands_that_waited_one_after_the_other_only_the_last_is_remembered() {
     let cluster = Cluster::start(2);
     let mut client = cluster.client(0);
     repeat(&mut client, &["RPUSH # x", "BLPOP # 1"], 0..2_000);
+    for key in 0..200 {
+        repeat(&mut cluster.client(0), &["RPUSH # x", "BLPOP # 1"], key..key + 1);
+    }
     // One at each node; they are looked at when they are more than twice as many as were left.
     wait::so("the others are forgotten", || (2..=4).contains(&cluster.figure("commands_served_remembered")));
 }

@@ -59,6 +59,7 @@ impl Room {
                 keyspace: &mut self.keyspace,
                 now_ms: 1_700_000_000_000,
                 is_full: false,
+                growth_max: u64::MAX,
                 random: &mut self.random,
                 effects: &mut effects,
                 looks: &mut Looks::default(),

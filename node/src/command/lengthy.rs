@@ -9,13 +9,16 @@
 
 use std::time::Duration;
 
-use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions, resolve};
+use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
 use korum_protocol::resp::Args;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::args::is;
+use super::growth::end_of;
 use super::unit::Unit;
-use super::{Names, bitmap, geo, list, sorted_set, stream};
+use super::{Names, geo, list, sorted_set, stream};
+use crate::script::cache::{digest, parse_hex};
+use crate::script::reputation::{Name, Reputation};
 use crate::store::{Keyspace, ListRef, ValueRef, integer};
 
 /// What takes so long is lengthy.
@@ -26,6 +29,10 @@ const COMPARED: usize = 10;
 const ITEM: usize = 250;
 /// The same where that changes an order too: of scores, of deadlines, of pending entries.
 const ORDERED: usize = 1500;
+/// To read the registers in a byte of a HyperLogLog.
+const SKETCH_BYTE: usize = 8;
+/// How many times as long a change takes where the block of each item has to be copied first.
+const SHARED_TIMES: u32 = 40;
 /// Keys of a smaller partition are not looked at, bytes.
 const PARTITION_BYTES_MIN: usize = 64 << 10;
 /// Nor are those of `MGET`, unless they would take so many bytes if they were like the partition's average.
@@ -48,6 +55,8 @@ enum Cost {
     Common(usize),
     /// The items that it takes or answers with.
     Items(usize),
+    /// The HyperLogLogs of all its keys.
+    Sketches,
     /// The list that it searches.
     Search,
     /// The collection of its first key, which copies get as a whole.
@@ -56,6 +65,8 @@ enum Cost {
     Edit,
     /// The values that it meets in its partition, at worst all.
     Partition,
+    /// Its arguments, and whatever made it take long before.
+    Script,
     /// What its commands' time grows with.
     Unit,
 }
@@ -74,6 +85,7 @@ impl Cost {
             | Touch => Self::Count,
             HMGet | HGetDel => Self::Fields(ITEM),
             HGetEx => Self::Fields(ORDERED),
+            PfCount | PfMerge => Self::Sketches,
             MGet => Self::Keys,
             Sort | SortRo | Lcs | BitCount | BitPos | BitOp | SUnionStore | SDiffStore | Debug => {
                 Self::Values(ITEM)
@@ -88,6 +100,8 @@ impl Cost {
             LPos | LRem | LInsert => Self::Search,
             Rename | RenameNx | Move | Copy => Self::Carried,
             Append | SetRange | SetBit | BitField => Self::Edit,
+            Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo | KorumEval | KorumEvalRo | KorumFCall
+            | KorumFCallRo => Self::Script,
             KorumExport => Self::Partition,
             KorumExec | KorumExecRo => Self::Unit,
             _ => return None,
@@ -120,6 +134,8 @@ pub struct Prospect<'a> {
     pub names: &'a Names,
     /// The partition's keys.
     pub keyspace: &'a Keyspace,
+    /// Which scripts have taken long.
+    pub reputation: &'a Reputation,
     /// The partition has copies, which get its effects.
     pub is_followed: bool,
 }
@@ -132,7 +148,29 @@ impl Prospect<'_> {
     pub fn time(&self) -> Duration {
         let id = self.spec.id;
         let cost = Cost::of(id).or_else(|| self.answers_under_the_lock().then(|| Cost::of_answer(id))?);
-        Duration::from_nanos(cost.map_or(0, |cost| self.nanos(cost)) as u64)
+        cost.map_or(Duration::ZERO, |cost| self.time_of(cost))
+    }
+
+    /// The same as a part of a transaction or a script, where no answer is written later.
+    #[must_use]
+    pub fn time_nested(&self) -> Duration {
+        let cost = Cost::of(self.spec.id).or_else(|| Cost::of_answer(self.spec.id));
+        cost.map_or(Duration::ZERO, |cost| self.time_of(cost))
+    }
+
+    fn time_of(&self, cost: Cost) -> Duration {
+        let time = Duration::from_nanos(self.nanos(cost) as u64);
+        if time >= LENGTHY / SHARED_TIMES && self.changes_what_is_shared() {
+            time * SHARED_TIMES
+        } else {
+            time
+        }
+    }
+
+    fn changes_what_is_shared(&self) -> bool {
+        self.spec.flags.contains(Flags::WRITE)
+            && matches!(self.spec.group, Group::Hash | Group::Set | Group::SortedSet | Group::Geo)
+            && self.keys().any(|at| self.value(at).is_some_and(ValueRef::is_shared))
     }
 
     /// Is this one of those that cannot have their answer written later, though others of its name can?
@@ -178,6 +216,7 @@ impl Prospect<'_> {
             Cost::Items(each) => {
                 self.sum(|at, value| self.items(at, value).saturating_mul(each + value.copied_bytes_each()))
             }
+            Cost::Sketches => self.sum(|_, value| value.state_bytes() * SKETCH_BYTE),
             Cost::Search => match self.value(1) {
                 Some(ValueRef::List(list)) => {
                     search_nanos(list, || list::ends_soon(self.spec.id, args, list))
@@ -189,37 +228,42 @@ impl Prospect<'_> {
                 Some(ValueRef::String(_)) | None => 0,
                 Some(value) => whole(value, ITEM),
             },
-            Cost::Edit if self.is_small() => args.bytes() + self.end(0),
+            Cost::Edit if self.is_small() => args.bytes() + end_of(self.spec.id, args, 0),
             Cost::Edit => {
-                args.bytes() + self.keyspace.edit_bytes(self.names.at(args, 1), |len| self.end(len))
+                args.bytes()
+                    + self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(self.spec.id, args, len))
             }
             Cost::Partition => self.keyspace.table_bytes(),
+            Cost::Script => {
+                let (given, lengthy) = (args.len() * ITEM + args.bytes(), LENGTHY.as_nanos() as usize);
+                let has_been = || self.script().is_some_and(|name| self.reputation.is_lengthy(name));
+                if given < lengthy && has_been() { lengthy } else { given }
+            }
             Cost::Unit => Unit::read(*args).map_or(0, |unit| self.nanos_of(unit)),
         }
     }
 
-    /// Each command is judged by the keys as they are before the first. Scripts need the interpreter of a worker.
+    /// Each command is judged by the keys as they are before the first.
     fn nanos_of(&self, unit: Unit<'_>) -> usize {
-        use CommandId::*;
-        let (mut sum, mut names) = (self.args.len() * ITEM, self.names.with(self.names.database()));
-        for args in unit.commands() {
-            let Ok(spec) = resolve(&args) else { continue };
-            let cost = match spec.id {
-                Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => return 0,
-                KorumEval | KorumEvalRo | KorumFCall | KorumFCallRo => return 0,
-                Select => {
-                    if let Ok(database) = names.select(&args[1]) {
-                        names = names.with(database);
-                    }
-                    None
-                }
-                KorumExec | KorumExecRo => None,
-                id => Cost::of(id).or_else(|| Cost::of_answer(id)),
-            };
-            let prospect = Prospect { spec, args: &args, names: &names, ..*self };
-            sum = sum.saturating_add(cost.map_or(0, |cost| prospect.nanos(cost)));
-        }
+        let mut sum = self.args.len() * ITEM;
+        unit.foresee(self.names, |spec, args, names| {
+            let time = Prospect { spec, args, names, ..*self }.time_nested();
+            sum = sum.saturating_add(time.as_nanos().try_into().unwrap_or(usize::MAX));
+        });
         sum
+    }
+
+    /// The script or function that it runs.
+    fn script(&self) -> Option<Name> {
+        use CommandId::*;
+        let known = |at| parse_hex(&self.args[at]).as_ref().map(Name::of_script);
+        match self.spec.id {
+            Eval | EvalRo => Some(Name::of_script(&digest(&self.args[1]))),
+            EvalSha | EvalShaRo => known(1),
+            KorumEval | KorumEvalRo => known(3),
+            FCall | FCallRo => Some(Name::of_function(&self.args[1])),
+            _ => Some(Name::of_function(&self.args[3])),
+        }
     }
 
     /// How many items it takes, or answers with, of the value of the key at an argument.
@@ -250,19 +294,6 @@ impl Prospect<'_> {
             (_, ValueRef::SortedSet(set)) => sorted_set::range::members_of(id, args, set),
             (_, ValueRef::Stream(stream)) => stream::entries_of(id, args, at, stream),
             _ => 0,
-        }
-    }
-
-    /// How long the string that it changes has to be, which has `len` bytes now; 0 if it changes none.
-    fn end(&self, len: usize) -> usize {
-        let args = self.args;
-        match self.spec.id {
-            CommandId::Append => len + args[2].len(),
-            CommandId::SetRange => {
-                let offset = integer::parse(&args[2]).and_then(|offset| u32::try_from(offset).ok());
-                offset.map_or(0, |offset| offset as usize + args[3].len())
-            }
-            id => bitmap::end_of(id, args),
         }
     }
 

@@ -32,6 +32,7 @@ pub mod blocking;
 pub mod export;
 pub mod function;
 pub mod geo;
+pub mod growth;
 pub mod hash;
 pub mod hyperloglog;
 pub mod key;
@@ -96,6 +97,8 @@ pub struct Call<'a> {
     pub now_ms: u64,
     /// Memory is used up: a script or a transaction may run nothing that needs more.
     pub is_full: bool,
+    /// Bytes by which a script may make strings grow ([`growth`]): no room can be made while it runs.
+    pub growth_max: u64,
     /// The worker's source of chance.
     pub random: &'a mut Random,
     /// Where what was changed is recorded.
@@ -134,6 +137,7 @@ impl<'a> Call<'a> {
             keyspace: self.keyspace,
             now_ms: self.now_ms,
             is_full: self.is_full,
+            growth_max: self.growth_max,
             random: self.random,
             effects: self.effects,
             looks: self.looks,

@@ -73,6 +73,7 @@ impl Bench {
             keyspace: &mut self.keyspace,
             now_ms: self.now_ms,
             is_full: false,
+            growth_max: u64::MAX,
             random: &mut self.random,
             effects: &mut effects,
             looks: &mut Looks::default(),

@@ -17,6 +17,7 @@ use super::unit::Unit;
 use super::{Call, Names, SYNTAX_ERROR};
 use crate::dispatch::execute;
 use crate::replication::history::History;
+use crate::store::Keyspace;
 use crate::store::database::{split, stored};
 use crate::store::limit::OUT_OF_MEMORY;
 
@@ -46,8 +47,7 @@ pub fn watch(call: &mut Call<'_>, history: &mut History) {
 /// if a watched key may have changed.
 pub fn exec(call: &mut Call<'_>, history: &History) {
     let Some(unit) = Unit::read(call.args) else { return call.reply.error(SYNTAX_ERROR) };
-    let is_changed = |(key, since, swaps)| has_changed(call, history, key, since, swaps);
-    if unit.watched().any(is_changed) {
+    if is_called_off(unit, call.keyspace, history, call.now_ms) {
         return call.reply.null_array();
     }
     if call.is_full
@@ -84,6 +84,11 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
     }
 }
 
+/// May a key have changed that the transaction watches?
+pub(super) fn is_called_off(unit: Unit<'_>, keyspace: &Keyspace, history: &History, now_ms: u64) -> bool {
+    unit.watched().any(|(key, since, swaps)| has_changed(keyspace, history, now_ms, key, since, swaps))
+}
+
 /// Runs a command that is a part of the call's.
 fn run(call: &mut Call<'_>, spec: &CommandSpec, args: Args<'_>, names: &Names, marks_access: bool) {
     let mut nested = call.nested(args, names);
@@ -97,11 +102,17 @@ fn is_too_much(call: &Call<'_>, spec: &CommandSpec) -> bool {
 
 /// May the key have changed since the position, or its database since so many swaps? One that is expired has, even if it
 /// is still there.
-fn has_changed(call: &Call<'_>, history: &History, key: &[u8], since: Position, swaps: u64) -> bool {
-    let (databases, keyspace) = (call.names.databases(), &*call.keyspace);
-    let (database, name) = split(key);
+fn has_changed(
+    keyspace: &Keyspace,
+    history: &History,
+    now_ms: u64,
+    key: &[u8],
+    since: Position,
+    swaps: u64,
+) -> bool {
+    let (databases, (database, name)) = (&keyspace.databases, split(key));
     let key = stored(databases.room(database), name);
-    let is_expired = || keyspace.contains(&key) && keyspace.peek(&key, call.now_ms).is_none();
+    let is_expired = || keyspace.contains(&key) && keyspace.peek(&key, now_ms).is_none();
     let is_untouched = history.is_untouched_since(since, keyspace.hash_position(&key));
     databases.swaps() != swaps || !is_untouched || is_expired()
 }

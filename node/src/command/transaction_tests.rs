@@ -48,6 +48,7 @@ impl Room {
             keyspace: &mut self.keyspace,
             now_ms: self.now_ms,
             is_full: false,
+            growth_max: u64::MAX,
             random: &mut Random::seed_from_u64(1),
             effects: &mut effects,
             looks: &mut Looks::default(),

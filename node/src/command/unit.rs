@@ -10,9 +10,12 @@
 //! ones are found in the request's buffer, and nothing is parsed twice.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use korum_protocol::command::{CommandId, CommandSpec, resolve};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::{encode_header, encode_request};
+
+use super::Names;
 
 /// Arguments before the watched keys.
 const PREFIX: usize = 4;
@@ -120,6 +123,23 @@ impl<'a> Unit<'a> {
 
     fn counts(&self) -> impl ExactSizeIterator<Item = usize> + use<'a> {
         self.counts.chunks_exact(4).map(|mut count| count.get_u32() as usize)
+    }
+
+    /// Looks at each command that is known, with what its keys will mean; before the first they mean `names`.
+    pub fn foresee(&self, names: &Names, mut look: impl FnMut(&'static CommandSpec, &Args<'_>, &Names)) {
+        let mut names = names.with(names.database());
+        for args in self.commands() {
+            let Ok(spec) = resolve(&args) else { continue };
+            match spec.id {
+                CommandId::Select => {
+                    if let Ok(database) = names.select(&args[1]) {
+                        names = names.with(database);
+                    }
+                }
+                CommandId::KorumExec | CommandId::KorumExecRo => {}
+                _ => look(spec, &args, &names),
+            }
+        }
     }
 
     /// Number of commands.

@@ -118,6 +118,7 @@ impl Batch {
                 random,
                 looks: Looks::default(),
                 is_full: false,
+                growth_max: u64::MAX,
                 source: Source::none(),
                 later: None,
             },

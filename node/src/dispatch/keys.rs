@@ -21,7 +21,9 @@ use crate::env::random::random;
 use crate::node::Node;
 
 /// Keys that a step looks at, about: less than a millisecond.
-const STEP_KEYS: &str = "4096";
+const STEP_KEYS: usize = 4096;
+/// The same times the bytes of a pattern behind its first `*`, which may be tried at each place of each key.
+const STEP_TRIALS: usize = 8 * STEP_KEYS;
 /// Bytes of the reply that are put together at once.
 const COPIED_BYTES: usize = 1 << 20;
 
@@ -68,8 +70,10 @@ async fn step(
     caller: Caller,
     asker: &mut Asker<'_>,
 ) -> Bytes {
+    let tried = pattern.iter().skip_while(|&&byte| byte != b'*').count();
+    let count = (STEP_TRIALS / tried.max(1)).clamp(1, STEP_KEYS).to_string();
     let mut request = BytesMut::new();
-    encode_request(&[b"SCAN", cursor, b"MATCH", pattern, b"COUNT", STEP_KEYS.as_bytes()], &mut request);
+    encode_request(&[b"SCAN", cursor, b"MATCH", pattern, b"COUNT", count.as_bytes()], &mut request);
     let mut parser = RequestParser::unlimited();
     let args = parser.whole(&request).expect("a request that was just encoded");
     let mut batch = Batch::new(random());

@@ -4,6 +4,8 @@
 //! waits for.
 //! Not here: where it belongs (`place`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
 
+use std::time::Duration;
+
 use korum_protocol::command::{CommandSpec, Flags};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::map::PartitionId;
@@ -18,6 +20,7 @@ use super::parts::{Into, Operation};
 use super::route::Port;
 use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
+use crate::command::growth::{growth_on, may_grow};
 use crate::command::{LENGTHY, Names, Prospect};
 use crate::node::Node;
 use crate::replication::link::{Lane, Link};
@@ -25,6 +28,9 @@ use crate::replication::primary::Admission;
 use crate::store::limit::Room;
 use crate::store::partition::Role;
 use crate::store::partitions::Held;
+
+/// What an effect takes at least. Not all can be foreseen: whoever looks at a hash removes fields that have ended.
+const EFFECT: Duration = Duration::from_nanos(250);
 
 /// A command of the batch, the partition that it is to run on, and where its reply goes.
 struct Visit<'a> {
@@ -69,7 +75,7 @@ impl Batch {
             self.block(id);
             return false;
         }
-        match self.room_for(node, id, spec, args) {
+        match self.room_for(node, id, spec, args, caller) {
             Room::Enough => self.means.is_full = false,
             Room::Later => {
                 self.block(id);
@@ -85,6 +91,9 @@ impl Batch {
             }
             // What it runs is asked, command by command.
             Room::None(_) => self.means.is_full = true,
+        }
+        if is_unit(spec.id) {
+            self.means.growth_max = node.room_at_most();
         }
         let visit = Visit { command, id, spec, args, caller, into, may_take_long: self.turn.is_some() };
         let has_run = if let Some(turn) = self.turn.take() {
@@ -135,7 +144,8 @@ impl Batch {
         let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
         let names = Names::of(&keyspace.databases, caller);
         if !may_take_long {
-            let time = Prospect { spec, args, names: &names, keyspace, is_followed }.time();
+            let reputation = &node.scripts.reputation;
+            let time = Prospect { spec, args, names: &names, keyspace, reputation, is_followed }.time();
             if time >= LENGTHY {
                 self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command) });
                 return false;
@@ -169,6 +179,7 @@ impl Batch {
             }
         }
         let has_effects = self.effects.count() > 0;
+        self.effort += EFFECT * self.effects.count() as u32;
         let mut waited = Vec::new();
         if is_write && has_effects && !primary.waiting.is_empty() {
             let mut ground = Ground {
@@ -237,16 +248,42 @@ impl Batch {
         primary.is_none_or(|primary| !primary.hold_up_unless(has_room))
     }
 
-    /// Whether there is room for what the command writes, which may be as much as it was given.
+    /// Whether there is room for what the command writes, which may be as much as it was given, and what strings grow by.
     #[inline]
-    fn room_for(&self, node: &Node, id: PartitionId, spec: &CommandSpec, args: &Args<'_>) -> Room {
+    fn room_for(
+        &self,
+        node: &Node,
+        id: PartitionId,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> Room {
         let may_need =
             spec.flags.contains(Flags::WRITE) && (spec.flags.contains(Flags::DENYOOM) || is_unit(spec.id));
         if !may_need {
             return Room::Enough;
         }
-        let here = node.room(args.bytes());
-        if here == Room::Enough { node.room_on_copies(id, args.bytes()) } else { here }
+        let grows = node.live.maxmemory() > 0 && may_grow(spec.id, args);
+        let bytes = args.bytes() + if grows { self.growth(node, id, spec, args, caller) } else { 0 };
+        let here = node.room(bytes);
+        if here == Room::Enough { node.room_on_copies(id, bytes) } else { here }
+    }
+
+    fn growth(
+        &self,
+        node: &Node,
+        id: PartitionId,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> usize {
+        // Who finds the partition occupied is asked again in its turn.
+        let store = node.store();
+        let held = if self.turn.is_some() { Some(store.lock(id)) } else { store.lock_unless_occupied(id) };
+        let Some(mut held) = held else { return 0 };
+        held.spare_the_count();
+        let names = Names::of(&held.keyspace.databases, caller);
+        growth_on(spec.id, args, &names, &held, self.means.now_ms)
     }
 
     fn block(&mut self, id: PartitionId) {

@@ -21,6 +21,8 @@ pub(super) struct Means {
     pub looks: Looks,
     /// Memory is used up: what needs more is refused.
     pub is_full: bool,
+    /// As [`Call::growth_max`], for the last script.
+    pub growth_max: u64,
     /// What the requests are parts of, where long strings of them may be kept.
     pub source: Source,
     /// What the last of them has left to be written.
@@ -38,7 +40,7 @@ impl Means {
         effects: &'a mut Effects,
         reply: ReplyWriter<'a>,
     ) -> Call<'a> {
-        let Self { now_ms, random, looks, is_full, source, later } = self;
+        let Self { now_ms, random, looks, is_full, growth_max, source, later } = self;
         looks.tells_frequency = POLICIES[node.live.policy()].ends_with("lfu");
         Call {
             args,
@@ -46,6 +48,7 @@ impl Means {
             keyspace,
             now_ms: *now_ms,
             is_full: *is_full,
+            growth_max: *growth_max,
             random,
             effects,
             looks,

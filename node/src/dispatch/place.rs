@@ -14,7 +14,7 @@ use super::caller::Caller;
 use super::parts::{Failure, Into, TaskRequest};
 use super::route::{NOT_SERVED, Port, Route, route};
 use super::{execute, split};
-use crate::command::{Names, key};
+use crate::command::{LENGTHY, Names, Prospect, key};
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::store::partition::Role;
@@ -132,7 +132,8 @@ impl Batch {
     }
 
     /// Runs a command that only reads on this node's copy of a partition of another primary, for a caller who
-    /// takes what may be a little older. False, with nothing done, when that is not possible.
+    /// takes what may be a little older. False, with nothing done, when that is not possible; what is lengthy is left to the
+    /// primary, which has turns for it.
     fn read_copy(
         &mut self,
         node: &Node,
@@ -148,8 +149,14 @@ impl Batch {
         if !matches!(partition.role, Role::Replica { .. }) {
             return false;
         }
+        let (keyspace, reputation) = (&partition.keyspace, &node.scripts.reputation);
+        let names = Names::of(&keyspace.databases, caller);
+        let time = Prospect { spec, args, names: &names, keyspace, reputation, is_followed: false }.time();
+        if time >= LENGTHY {
+            return false;
+        }
+        self.effort += time;
         self.means.looks.prepare(spec, caller.marks_access);
-        let names = Names::of(&partition.keyspace.databases, caller);
         let (effects, reply) =
             (&mut Effects::read_only(), ReplyWriter::holding(&mut self.out, caller.version));
         let mut call = self.means.call(node, *args, &names, &mut partition.keyspace, effects, reply);

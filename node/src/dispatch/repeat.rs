@@ -26,8 +26,22 @@ impl Batch {
     /// Runs the commands of `to_repeat` once more, each in a batch of its own, wherever they belong now.
     /// Their replies, by command.
     pub async fn repeat(&mut self, node: &Arc<Node>, input: &[u8], deadline: Tick) -> HashMap<usize, Rope> {
-        let mut replies = HashMap::new();
         let commands: Vec<usize> = self.to_repeat().collect();
+        if commands.is_empty() {
+            return HashMap::new();
+        }
+        // Seldom needed, and half of what each connection's task would take.
+        Box::pin(self.repeat_these(commands, node, input, deadline)).await
+    }
+
+    async fn repeat_these(
+        &mut self,
+        commands: Vec<usize>,
+        node: &Arc<Node>,
+        input: &[u8],
+        deadline: Tick,
+    ) -> HashMap<usize, Rope> {
+        let mut replies = HashMap::new();
         for command in commands {
             if self.is_followed_by_write(command) {
                 continue;

@@ -12,6 +12,7 @@ use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
 use super::batch::Batch;
+use super::forwarded::is_unit;
 use super::parts::{Counted, Into, Task, TaskState};
 use crate::env::random::random;
 use crate::executor::blocking;
@@ -105,11 +106,14 @@ impl Batch {
         };
         // Under a newer map it may have been sent to another node.
         let Some(task) = self.tasks.iter().position(is_it) else { return };
+        let may_be_script = is_unit(self.tasks[task].spec.id);
+        let interpreter = if may_be_script { node.executor().interpreter().await } else { None };
         let mut request = Rope::new();
         self.encode_task(task, input, &mut request);
         let (mut batch, node) = (std::mem::replace(self, Self::new(random())), Arc::clone(node));
         let run = blocking(move || {
             batch.run_lengthy(&node, turn, task, &request.into_bytes());
+            drop(interpreter);
             batch
         });
         *self = run.await.expect("that thread ends only with this one");

@@ -58,6 +58,21 @@ impl Clock {
         time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1_000
     }
 
+    /// How long this thread has had a processor. A call of the system.
+    #[must_use]
+    #[cfg(not(feature = "sim"))]
+    pub fn thread_time(&self) -> Duration {
+        let time = clock_gettime(ClockId::ThreadCPUTime);
+        Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+    }
+
+    /// In a simulation nobody waits for a processor.
+    #[must_use]
+    #[cfg(feature = "sim")]
+    pub fn thread_time(&self) -> Duration {
+        Duration::from_nanos(self.now().0)
+    }
+
     /// The moment on the boot clock of the host whose turn it is.
     #[must_use]
     #[cfg(feature = "sim")]

@@ -119,6 +119,8 @@ pub struct Client {
     redirect: AtomicI64,
     /// Subscriptions, by kind.
     subscriptions: [AtomicUsize; 3],
+    subscription_bytes: AtomicU64,
+    blocked_bytes: AtomicU64,
     /// What others have to say to it; there from the first of it on.
     outbox: OnceLock<Box<Outbox>>,
     unblock: AtomicU8,
@@ -150,11 +152,13 @@ struct Held {
     waiting: u64,
     /// What it has queued since `MULTI`, and watches.
     transaction: u64,
+    /// Its subscriptions, and the command in which it waits.
+    listening: u64,
 }
 
 impl Held {
     fn sum(&self) -> u64 {
-        self.query + self.output + self.waiting + self.transaction
+        self.query + self.output + self.waiting + self.transaction + self.listening
     }
 }
 
@@ -178,6 +182,8 @@ impl Client {
             transaction_bytes: AtomicU64::new(0),
             redirect: AtomicI64::new(-1),
             subscriptions: Default::default(),
+            subscription_bytes: AtomicU64::new(0),
+            blocked_bytes: AtomicU64::new(0),
             outbox: OnceLock::new(),
             unblock: AtomicU8::new(0),
             killed: AtomicBool::new(false),
@@ -242,10 +248,11 @@ impl Client {
             output: self.output_bytes.load(Relaxed),
             waiting: self.outbox().map_or(0, |outbox| outbox.bytes() as u64),
             transaction: self.transaction_bytes.load(Relaxed),
+            listening: self.subscription_bytes.load(Relaxed) + self.blocked_bytes.load(Relaxed),
         }
     }
 
-    /// Memory for its requests, replies, messages and transaction, bytes. Others may share the messages.
+    /// Memory for its requests, replies, messages, transaction and subscriptions, bytes. Others may share the messages.
     pub fn memory(&self) -> u64 {
         self.held().sum()
     }
@@ -292,8 +299,14 @@ impl Client {
         if self.resp.load(Relaxed) == 3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 }
     }
 
-    /// Tells how many subscriptions it has.
-    pub fn set_subscriptions(&self, counts: Counts) {
+    /// Tells what the command takes in which it may wait, bytes; 0 when that has ended.
+    pub fn set_blocked_bytes(&self, bytes: usize) {
+        self.blocked_bytes.store(bytes as u64, Relaxed);
+    }
+
+    /// Tells how many subscriptions it has, and how many bytes they take.
+    pub fn set_subscriptions(&self, counts: Counts, bytes: usize) {
+        self.subscription_bytes.store(bytes as u64, Relaxed);
         self.subscriptions.iter().zip(counts.0).for_each(|(to, count)| to.store(count, Relaxed));
         self.set_flag(Flag::Subscribed, counts.total() > 0);
     }

@@ -10,7 +10,6 @@ use korum_protocol::acl::{User, Users};
 use korum_protocol::id::Epoch;
 use korum_protocol::map::PartitionId;
 use korum_protocol::resp::ProtocolVersion;
-use rand::Rng;
 
 use crate::acl::Gate;
 use crate::command::tracking;
@@ -18,7 +17,6 @@ use crate::config::Consistency;
 use crate::dispatch::caller::Spared;
 use crate::dispatch::transaction::Transaction;
 use crate::dispatch::{Caller, Port};
-use crate::env::random::random;
 
 /// Which of the two client-facing ports a connection came through.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -83,8 +81,6 @@ pub struct Session {
     pub tracking: Option<tracking::Options>,
     /// Close it once what was written so far is sent.
     pub closing: bool,
-    /// The number of its last command that may wait.
-    last_wait: Option<u64>,
 }
 
 impl Session {
@@ -112,15 +108,7 @@ impl Session {
             is_executing: false,
             tracking: None,
             closing: false,
-            last_wait: None,
         }
-    }
-
-    /// The number of a command that may wait (`store::served::Token`).
-    pub fn next_wait(&mut self) -> u64 {
-        *self
-            .last_wait
-            .insert(self.last_wait.map_or_else(|| random().next_u64(), |last| last.wrapping_add(1)))
     }
 
     /// On which terms it asks at this moment; `default` is what writes wait for unless it was told.
@@ -160,11 +148,7 @@ impl Session {
 
     /// Back to a fresh connection, as `RESET` does.
     pub fn reset(&mut self, gate: &Gate) {
-        *self = Self {
-            with_tls: self.with_tls,
-            last_wait: self.last_wait,
-            ..Self::new(self.id, self.port, gate)
-        };
+        *self = Self { with_tls: self.with_tls, ..Self::new(self.id, self.port, gate) };
     }
 
     /// Who it is.

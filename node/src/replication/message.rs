@@ -286,7 +286,7 @@ fn put_services(out: &mut BytesMut, services: &[Service]) {
     out.put_u32(services.len() as u32);
     for Service { place, token } in services {
         out.put_uint(place.get(), PLACE_BYTES);
-        [token.node, token.client, token.number].into_iter().for_each(|number| out.put_u64(number));
+        [token.node, token.booth, token.number].into_iter().for_each(|number| out.put_u64(number));
     }
 }
 
@@ -297,8 +297,8 @@ fn take_services(input: &mut &[u8]) -> Result<Vec<Service>, Malformed> {
     }
     let service = |_| {
         let place = HashPosition::new(input.get_uint(PLACE_BYTES));
-        let (node, client) = (input.get_u64(), input.get_u64());
-        Service { place, token: Token { node, client, number: input.get_u64() } }
+        let (node, booth) = (input.get_u64(), input.get_u64());
+        Service { place, token: Token { node, booth, number: input.get_u64() } }
     };
     Ok((0..count).map(service).collect())
 }

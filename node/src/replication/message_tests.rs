@@ -9,7 +9,7 @@ fn position(era: u64, sequence: u64) -> Position {
 }
 
 fn service(place: u64) -> Service {
-    let token = Token { node: u64::MAX, client: place, number: 3 };
+    let token = Token { node: u64::MAX, booth: place, number: 3 };
     Service { place: HashPosition::new(place), token }
 }
 

@@ -14,9 +14,9 @@ use korum_protocol::resp::Args;
 use sha1::{Digest as _, Sha1};
 
 use super::functions::Functions;
+use super::reputation::Reputation;
 use crate::acl::AclLog;
 use crate::env::{Clock, Tick};
-use crate::executor::worker_number;
 use arc_swap::ArcSwap;
 use korum_protocol::acl::Users;
 
@@ -88,6 +88,8 @@ pub struct Scripts {
     next: AtomicU64,
     /// The functions that there are.
     pub functions: Functions,
+    /// Which of all have taken long lately.
+    pub reputation: Reputation,
     /// Whose rights the callers of scripts may have.
     pub users: ArcSwap<Users>,
     /// What scripts, and all others, were denied at this node.
@@ -150,6 +152,7 @@ impl Default for Scripts {
             shown: Mutex::default(),
             next: AtomicU64::new(0),
             functions: Functions::default(),
+            reputation: Reputation::default(),
             users: ArcSwap::default(),
             denials: Arc::default(),
         }
@@ -229,13 +232,19 @@ impl Scripts {
         self.kills[kind as usize].load(Relaxed)
     }
 
-    /// A script or function begins; it has ended when the guard is dropped. `function`: its name, and the
-    /// command with its arguments.
+    /// A script or function begins; it has ended when the guard is dropped. `worker`: whose thread it holds, if any.
+    /// `function`: its name, and the command with its arguments.
     #[must_use]
-    pub fn begin(&self, kind: Kind, function: Option<(&Bytes, &[u8], Args<'_>)>) -> Running<'_> {
+    pub fn begin(
+        &self,
+        kind: Kind,
+        worker: Option<usize>,
+        function: Option<(&Bytes, &[u8], Args<'_>)>,
+    ) -> Running<'_> {
         self.running[kind as usize].fetch_add(1, Relaxed);
         let since = Clock::system().now();
-        self.begun[worker_number() % THREADS].store(since.0, Relaxed);
+        let begun = worker.map(|worker| &self.begun[worker % THREADS]);
+        begun.inspect(|begun| begun.store(since.0, Relaxed));
         let number = self.next.fetch_add(1, Relaxed);
         if let Some((name, command, words)) = function {
             let shown = |word: &[u8]| Bytes::copy_from_slice(&word[..word.len().min(SHOWN_BYTES)]);
@@ -244,7 +253,7 @@ impl Scripts {
             let function = RunningFunction { name: name.clone(), command, since };
             self.shown().insert(number, function);
         }
-        Running { scripts: self, kind, number }
+        Running { scripts: self, kind, number, begun }
     }
 
     /// Has a script or function been running for long on this worker thread?
@@ -270,12 +279,13 @@ pub struct Running<'s> {
     scripts: &'s Scripts,
     kind: Kind,
     number: u64,
+    begun: Option<&'s AtomicU64>,
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.scripts.running[self.kind as usize].fetch_sub(1, Relaxed);
-        self.scripts.begun[worker_number() % THREADS].store(0, Relaxed);
+        self.begun.inspect(|begun| begun.store(0, Relaxed));
         if self.kind == Kind::Function {
             self.scripts.shown().remove(&self.number);
         }
@@ -317,7 +327,7 @@ mod tests {
     fn only_what_runs_is_killed_and_only_of_its_kind() {
         let scripts = Scripts::default();
         assert!(!scripts.kill(Kind::Script));
-        let running = scripts.begin(Kind::Script, None);
+        let running = scripts.begin(Kind::Script, Some(0), None);
         assert!(scripts.kill(Kind::Script) && !scripts.kill(Kind::Function));
         drop(running);
         assert!(!scripts.kill(Kind::Script));
@@ -326,7 +336,7 @@ mod tests {
     #[test]
     fn the_thread_of_a_slow_script_is_known() {
         let scripts = Scripts::default();
-        let running = scripts.begin(Kind::Script, None);
+        let running = scripts.begin(Kind::Script, Some(0), None);
         let now = Clock::system().now();
         assert!(!scripts.is_slow(0, now) && scripts.is_slow(0, now + 2 * SLOW));
         assert!(!scripts.is_slow(1, now + 2 * SLOW));
@@ -340,7 +350,7 @@ mod tests {
         let name = Bytes::from_static(b"f");
         let long = [b'x'; 2 * SHOWN_BYTES];
         let ranges = std::iter::once(0..long.len()).collect::<Vec<_>>();
-        let running = scripts.begin(Kind::Function, Some((&name, b"FCALL", Args::new(&long, &ranges))));
+        let running = scripts.begin(Kind::Function, None, Some((&name, b"FCALL", Args::new(&long, &ranges))));
         let shown = scripts.running_function().unwrap();
         assert_eq!((shown.name, shown.command.len(), shown.command[1].len()), (name, 2, SHOWN_BYTES));
         drop(running);

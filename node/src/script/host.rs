@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use korum_protocol::acl::User;
@@ -18,9 +19,11 @@ use mlua::{Lua, MultiValue, Value};
 use super::convert::to_lua;
 use super::format::general;
 use super::vm::make;
+use super::watch::Watch;
 use crate::acl::log::Denied;
+use crate::command::growth::{growth, may_grow};
 use crate::command::transaction::EFFECT_BYTES_MAX;
-use crate::command::{Call, Stop, connection, server, stream};
+use crate::command::{Call, Prospect, Stop, connection, server, stream};
 use crate::dispatch::execute;
 use crate::store::Keyspace;
 use crate::store::limit::OUT_OF_MEMORY;
@@ -42,6 +45,10 @@ const TOO_MUCH: &str = "ERR the script changes too much at once; split it into s
 /// Bytes that one script may publish: they wait in memory until it is done.
 const PUBLISHED_BYTES_MAX: usize = 16 << 20;
 const TOO_MUCH_PUBLISHED: &str = "ERR the script publishes too much at once";
+
+/// What the way from Lua to a command and back takes, about; and each byte of arguments and reply on it.
+const CALL: Duration = Duration::from_micros(1);
+const BYTE: Duration = Duration::from_nanos(2);
 
 /// The arguments of a command as one buffer, and where each stands in it.
 fn arguments(words: &MultiValue) -> Result<(Vec<u8>, Vec<Range<usize>>), &'static str> {
@@ -105,6 +112,8 @@ pub struct Commands<'c, 'a> {
     marks_access: bool,
     /// Bytes that it has published.
     published: usize,
+    /// Bytes by which it has made strings grow; one that it deletes is freed only at its end.
+    grown: u64,
 }
 
 impl<'c, 'a> Commands<'c, 'a> {
@@ -117,7 +126,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         allows_full: bool,
     ) -> Self {
         let (marks_access, database) = (call.looks.marks_access, call.names.database());
-        Self { call, rights, slot, database, reads_only, allows_full, marks_access, published: 0 }
+        Self { call, rights, slot, database, reads_only, allows_full, marks_access, published: 0, grown: 0 }
     }
 
     /// Runs a command: its reply, or the text of its error.
@@ -128,18 +137,20 @@ impl<'c, 'a> Commands<'c, 'a> {
         &mut self,
         lua: &Lua,
         words: &MultiValue,
-        is_resp3: bool,
+        watch: &Watch,
     ) -> mlua::Result<Result<Value, String>> {
+        let is_resp3 = watch.is_resp3();
         let (buffer, ranges) = match arguments(words) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
         };
         let mut out = BytesMut::new();
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
-        if let Err(text) = self.run(Args::new(&buffer, &ranges), version, &mut out) {
+        if let Err(text) = self.run(Args::new(&buffer, &ranges), version, &mut out, watch) {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
+        watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
         Ok(match ReplyDecoder::new().decode(&mut out) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
             Ok(Some(reply)) => Ok(make(lua, size, || to_lua(lua, &reply, is_resp3))?),
@@ -147,7 +158,13 @@ impl<'c, 'a> Commands<'c, 'a> {
         })
     }
 
-    fn run(&mut self, args: Args<'_>, version: ProtocolVersion, out: &mut BytesMut) -> Result<(), Stop> {
+    fn run(
+        &mut self,
+        args: Args<'_>,
+        version: ProtocolVersion,
+        out: &mut BytesMut,
+        watch: &Watch,
+    ) -> Result<(), Stop> {
         if args.is_empty() {
             return Err(NO_COMMAND.into());
         }
@@ -200,6 +217,16 @@ impl<'c, 'a> Commands<'c, 'a> {
             return Err(TOO_MUCH.into());
         }
         let names = self.call.names.with(self.database);
+        let (keyspace, reputation) = (&*self.call.keyspace, &self.call.scripts.reputation);
+        if may_grow(spec.id, &args) {
+            let grown = self.grown + growth(spec.id, &args, &names, keyspace, self.call.now_ms) as u64;
+            if grown > self.call.growth_max {
+                return Err(OUT_OF_MEMORY.into());
+            }
+            self.grown = grown;
+        }
+        let prospect = Prospect { spec, args: &args, names: &names, keyspace, reputation, is_followed: true };
+        watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));
         nested.looks.prepare(spec, self.marks_access);
         execute::run(spec.id, &mut nested);

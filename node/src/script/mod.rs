@@ -7,7 +7,7 @@
 //! ```text
 //! vm        one interpreter a thread, what it has compiled, the limits
 //! library   libraries of functions as values; functions  those that this node knows, and until when
-//! watch     how long a script may go on, for whom it runs, its random numbers
+//! watch     how long a script may go on, for whom it runs, its random numbers; reputation  which have taken long
 //! prelude   the globals that scripts see, in Lua; natives  what it builds them from
 //! host      redis.call: a nested call on the script's partition; invoke  how a script comes to it
 //! convert   replies become values of Lua, values of Lua become replies
@@ -30,6 +30,7 @@ mod natives;
 pub mod pack;
 pub mod pattern;
 pub mod raise;
+pub mod reputation;
 pub mod text;
 pub mod vm;
 pub mod watch;

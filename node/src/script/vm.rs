@@ -24,9 +24,11 @@ use super::header::Header;
 use super::host::{self, Commands};
 use super::library::{self, Function as FunctionOf, Library};
 use super::natives::natives;
+use super::reputation::Name;
 use super::watch::{Running, Watch};
 use super::{convert, invoke, raise};
 use crate::command::Call;
+use crate::executor::worker;
 
 /// Memory of an interpreter, bytes; and of what a function of the host makes.
 pub const MEMORY_MAX: usize = 128 << 20;
@@ -34,8 +36,12 @@ pub const MEMORY_MAX: usize = 128 << 20;
 const SMALL_BYTES_MAX: usize = 64 << 10;
 /// An interpreter that holds more than this after a script is given up: the next one begins small.
 const MEMORY_KEPT: usize = 32 << 20;
+/// The same on a thread for lengthy commands, of which each worker has several.
+const MEMORY_KEPT_ASIDE: usize = 4 << 20;
 /// Scripts that a thread keeps compiled.
 const COMPILED_MAX: usize = 1024;
+/// Bytes of their sources, but for the last one: the scripts of some frameworks.
+const COMPILED_BYTES_MAX: usize = 2 << 20;
 /// Libraries that it does, older versions of them included.
 const LIBRARIES_MAX: usize = 256;
 /// How long the code of a library may run that registers its functions.
@@ -89,6 +95,7 @@ struct Vm {
     /// Runs a function: whether it came to its end, and what it gave.
     run: Function,
     compiled: HashMap<Digest, Function>,
+    compiled_bytes: usize,
     functions: Room,
     watch: Rc<Watch>,
 }
@@ -122,14 +129,16 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         let function = vm.compile(script.digest, header.body)?;
         call.scripts.keep(script.digest, script.source);
         let scripts = Arc::clone(call.scripts);
-        let _running = scripts.begin(Kind::Script, None);
+        let _running = scripts.begin(Kind::Script, worker(), None);
         vm.watch.begin(&vm.lua, &scripts, Running::Script, scripts.time_limit());
         let reads_only = header.reads_only || script.reads_only;
         let rights = host::rights_of(call)?;
         vm.watch.ask_as(rights.clone());
         let commands = Commands::new(call, rights, script.slot, reads_only, header.allows_full);
         let outcome = vm.run(commands, &vm.run, &function, [&script.keys, &script.arguments]);
-        vm.reply(outcome, call, || hex(&script.digest), CHUNK_NAME)
+        let replied = vm.reply(outcome, call, || hex(&script.digest), CHUNK_NAME);
+        scripts.reputation.note(Name::of_script(&script.digest), vm.watch.work());
+        replied
     });
     if let Err(text) = outcome {
         call.reply.error(&text);
@@ -143,7 +152,7 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
         let function = vm.function_of(which.kept, &which.function.name)?;
         let scripts = Arc::clone(call.scripts);
         let _running =
-            scripts.begin(Kind::Function, Some((&which.function.name, which.command, which.words)));
+            scripts.begin(Kind::Function, worker(), Some((&which.function.name, which.command, which.words)));
         vm.watch.begin(&vm.lua, &scripts, Running::Function, scripts.time_limit());
         let rights = host::rights_of(call)?;
         vm.watch.ask_as(rights.clone());
@@ -155,7 +164,9 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
             which.function.allows_full(),
         );
         let outcome = vm.run(commands, &vm.functions.call, &function, [&which.keys, &which.arguments]);
-        vm.reply(outcome, call, name, FUNCTION_CHUNK_NAME)
+        let replied = vm.reply(outcome, call, name, FUNCTION_CHUNK_NAME);
+        scripts.reputation.note(Name::of_function(&which.function.name), vm.watch.work());
+        replied
     });
     if let Err(text) = outcome {
         call.reply.error(&text);
@@ -193,7 +204,8 @@ fn with_vm<R>(work: impl FnOnce(&mut Vm) -> Result<R, String>) -> Result<R, Stri
         let vm = ready(place)?;
         let outcome = work(vm);
         let stopped = vm.watch.take_stopped();
-        if stopped.is_some() || vm.lua.used_memory() > MEMORY_KEPT {
+        let kept = if worker().is_some() { MEMORY_KEPT } else { MEMORY_KEPT_ASIDE };
+        if stopped.is_some() || vm.lua.used_memory() > kept {
             *place = None;
         }
         match stopped {
@@ -230,7 +242,7 @@ impl Vm {
             call: room.raw_get("call")?,
             compiled: HashMap::new(),
         };
-        Ok(Self { lua, run, compiled: HashMap::new(), functions, watch })
+        Ok(Self { lua, run, compiled: HashMap::new(), compiled_bytes: 0, functions, watch })
     }
 
     fn compile(&mut self, digest: Digest, body: &[u8]) -> Result<Function, String> {
@@ -244,9 +256,11 @@ impl Vm {
             }
             other => format!("ERR Error compiling script (new function): {other}"),
         })?;
-        if self.compiled.len() >= COMPILED_MAX {
+        if self.compiled.len() >= COMPILED_MAX || self.compiled_bytes >= COMPILED_BYTES_MAX {
             self.compiled.clear();
+            self.compiled_bytes = 0;
         }
+        self.compiled_bytes += body.len();
         self.compiled.insert(digest, function.clone());
         Ok(function)
     }
@@ -316,7 +330,7 @@ impl Vm {
     ) -> mlua::Result<(bool, Value)> {
         let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
         let (keys, arguments) = make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?)))?;
-        let mut invoke = |lua: &Lua, words: &MultiValue| commands.invoke(lua, words, self.watch.is_resp3());
+        let mut invoke = |lua: &Lua, words: &MultiValue| commands.invoke(lua, words, &self.watch);
         invoke::with_commands(&mut invoke, || by.call((which, keys, arguments)))
     }
 

@@ -14,10 +14,17 @@ use mlua::{HookTriggers, Lua, VmState};
 
 use super::cache::{Kind, Scripts};
 use crate::env::{Clock, Tick};
+use crate::executor::worker;
 
 /// Instructions between two looks at the clock, by the memory that is used: some microseconds each time. What one
 /// instruction can do to a value takes at most about 20 ms, since that is all that memory allows.
 const INSTRUCTIONS: [(usize, u32); 3] = [(4 << 20, 1000), (32 << 20, 200), (usize::MAX, 40)];
+/// What one of them takes, about.
+const INSTRUCTION: Duration = Duration::from_nanos(8);
+/// A script that has taken so long has not just waited for a processor. What libraries do is told by this alone.
+const SURELY_WORKED: Duration = Duration::from_millis(20);
+/// How many times its limit a script may take on a thread that gives way: beside a busy worker it gets a quarter of a processor.
+const STRETCH_MAX: u32 = 4;
 
 /// What runs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -41,12 +48,17 @@ impl Running {
 #[derive(Default)]
 pub struct Watch {
     running: Cell<Running>,
+    began: Cell<Tick>,
     until: Cell<Tick>,
+    /// On a thread that gives way to others: up to what processor time, and moment, it may go on all the same.
+    owed: Cell<Option<(Duration, Tick)>>,
     limit_ms: Cell<u128>,
     /// Instructions between two looks at the clock.
     instructions: Cell<u32>,
     /// The node's scripts, and how often `SCRIPT KILL`, or `FUNCTION KILL`, was said when this one began.
     scripts: RefCell<Option<(Arc<Scripts>, u64)>>,
+    /// What it has done so far, as the time that this takes: a clock would also tell how long others had the processor.
+    work: Cell<Duration>,
     stopped: RefCell<Option<String>>,
     is_resp3: Cell<bool>,
     /// What its client may do; `None`: everything.
@@ -58,9 +70,13 @@ impl Watch {
     /// Begins for what is run next, which has so long.
     pub fn begin(self: &Rc<Self>, lua: &Lua, scripts: &Arc<Scripts>, running: Running, limit: Duration) {
         self.running.set(running);
-        self.until.set(Clock::system().now() + limit);
+        self.began.set(Clock::system().now());
+        self.until.set(self.began.get() + limit);
+        let owed = || (Clock::system().thread_time() + limit, self.began.get() + limit * STRETCH_MAX);
+        self.owed.set(worker().is_none().then(owed));
         self.limit_ms.set(limit.as_millis());
         self.scripts.replace(Some((Arc::clone(scripts), scripts.kills(running.kind()))));
+        self.work.take();
         self.is_resp3.set(false);
         self.rights.take();
         self.seed(0);
@@ -71,6 +87,7 @@ impl Watch {
     #[cfg(test)]
     pub fn begin_for_test(&self, limit: Duration) {
         self.stopped.replace(None);
+        self.owed.take();
         self.until.set(Clock::system().now() + limit);
     }
 
@@ -92,6 +109,17 @@ impl Watch {
     /// Does it?
     pub fn is_resp3(&self) -> bool {
         self.is_resp3.get()
+    }
+
+    /// It has done what takes about so long.
+    pub fn add_work(&self, time: Duration) {
+        self.work.set(self.work.get().saturating_add(time));
+    }
+
+    /// All of that since it began, but no more than the time since then; that time, if it is too long to be others'.
+    pub fn work(&self) -> Duration {
+        let time = Clock::system().now().since(self.began.get());
+        if time >= SURELY_WORKED { time } else { self.work.get().min(time) }
     }
 
     /// Was the script stopped?
@@ -120,7 +148,7 @@ impl Watch {
         let text = if is_killed && running != Running::Load {
             let name = if running == Running::Script { "SCRIPT" } else { "FUNCTION" };
             format!("ERR Script killed by user with {name} KILL.")
-        } else if Clock::system().now() > self.until.get() {
+        } else if self.is_late() {
             match running {
                 Running::Load => "ERR Error registering functions: ERR FUNCTION LOAD timeout".to_owned(),
                 Running::Script | Running::Function => format!(
@@ -136,6 +164,18 @@ impl Watch {
         Err(stop())
     }
 
+    fn is_late(&self) -> bool {
+        let (clock, until) = (Clock::system(), self.until.get());
+        let now = clock.now();
+        if now <= until {
+            return false;
+        }
+        let Some((time, latest)) = self.owed.get() else { return true };
+        let left = time.saturating_sub(clock.thread_time());
+        self.until.set(latest.min(now + left));
+        left.is_zero() || now > latest
+    }
+
     /// Sees to it that the clock is looked at often enough for the memory that is used now.
     fn arm(self: &Rc<Self>, lua: &Lua) {
         let used = lua.used_memory();
@@ -149,6 +189,7 @@ impl Watch {
         let triggers = HookTriggers::new().every_nth_instruction(instructions);
         // It fails for want of memory only, and then the old one goes on.
         let _ = lua.set_global_hook(triggers, move |lua, _| {
+            watch.add_work(INSTRUCTION * instructions);
             watch.look(lua)?;
             watch.arm(lua);
             Ok(VmState::Continue)

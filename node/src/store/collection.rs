@@ -79,6 +79,17 @@ impl ValueRef<'_> {
             Self::Stream(_) | Self::String(_) => None,
         }
     }
+
+    /// Would a change of an item, wherever it is, likely have to copy its block first? O(1).
+    #[must_use]
+    pub fn is_shared(self) -> bool {
+        match self {
+            Self::Hash(hash) => hash.is_shared(),
+            Self::Set(set) => set.is_shared(),
+            Self::SortedSet(set) => set.is_shared(),
+            Self::List(_) | Self::Stream(_) | Self::String(_) => false,
+        }
+    }
 }
 
 impl Kind {

@@ -12,7 +12,7 @@ use super::partition::{Partition, Role};
 use super::{Garbage, Swept};
 use crate::admin::stats::Counter;
 use crate::dispatch::{publish, track};
-use crate::executor::worker_number;
+use crate::executor::{Effort, worker_number};
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::replication::primary::Admission;
@@ -24,29 +24,21 @@ const ROUND: Duration = Duration::from_millis(100);
 const ROUNDS: usize = 10;
 /// Keys removed under one lock: some ten microseconds.
 const KEYS_AT_ONCE: usize = 64;
-/// Keys removed before other tasks of the thread get their turn.
-const KEYS_BEFORE_PAUSE: usize = 2048;
-/// Entries that are looked at in about the time in which one is removed.
-const LOOKS_PER_KEY: usize = 32;
+/// It works so many times as long as a connection before it lets others go: there is one of it, and many of those.
+const TURNS: u32 = 2;
 
 /// Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
-    let mut effects = Effects::new(true);
+    let (mut effects, mut effort) = (Effects::new(true), Effort::default());
     for round in (0..ROUNDS).cycle() {
         tokio::time::sleep(ROUND).await;
         if !node.live.expires_actively() {
             continue;
         }
-        let mut left = KEYS_BEFORE_PAUSE;
         for id in (round..node.store().len()).step_by(ROUNDS) {
-            let id = id as PartitionId;
             loop {
-                let swept = sweep(&node, id, &mut effects);
-                left = left.saturating_sub(swept.removed + swept.looked / LOOKS_PER_KEY);
-                if left == 0 {
-                    left = KEYS_BEFORE_PAUSE;
-                    tokio::task::yield_now().await;
-                }
+                let swept = sweep(&node, id as PartitionId, &mut effects, &mut effort);
+                effort.rest().await;
                 if swept.is_done {
                     break;
                 }
@@ -55,7 +47,7 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-fn sweep(node: &Node, id: PartitionId, effects: &mut Effects) -> Swept {
+fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effort) -> Swept {
     let now_ms = node.clock().wall_ms();
     // What a slow command holds is swept another time.
     let Some(mut guard) = node.store().try_lock(id) else { return Swept::NOTHING };
@@ -68,6 +60,7 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects) -> Swept {
     if !is_due || !node.is_leased() || primary.admits(true) != Admission::Ready {
         return Swept::NOTHING;
     }
+    let began = node.clock().now();
     effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
     effects.notices.want(node.live.notify_classes());
     let swept = keyspace.sweep(now_ms, KEYS_AT_ONCE, effects);
@@ -80,5 +73,6 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects) -> Swept {
     let garbage: Garbage = effects.take_garbage();
     node.discard(garbage);
     node.stats.of(worker_number()).add(Counter::Expired, swept.removed as u64);
+    effort.add(node.clock().now().since(began) / TURNS);
     swept
 }

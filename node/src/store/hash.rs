@@ -124,6 +124,10 @@ impl<'a> From<PackedRef<'a>> for HashRef<'a> {
 }
 
 impl<'a> HashRef<'a> {
+    pub(super) fn is_shared(self) -> bool {
+        matches!(self.form, FormRef::Table(table) if table.fields.is_shared())
+    }
+
     /// Its items, if it is nothing but them: field, value, field, value …
     #[must_use]
     pub fn packed(self) -> Option<PackedRef<'a>> {
@@ -230,12 +234,6 @@ impl<'a> HashRef<'a> {
             }
             FormRef::Table(table) => Some(table.fields.named(field)?.parts().1),
         }
-    }
-
-    /// The field with this index, below [`Self::len`], and its value.
-    #[must_use]
-    pub fn nth(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
-        if self.hidden() > 0 { self.items().nth(index) } else { self.at(index) }
     }
 
     /// The field with this index in the hash's order, as [`Self::scan`] gives it, unless it is hidden.

@@ -176,7 +176,9 @@ impl Keyspace {
         let slot = self.table.find(place.position, place.key)?;
         if !self.table.get(slot).is_expired(now_ms) {
             if self.table.get(slot).field_deadline_ms().is_some_and(|deadline| now_ms > deadline) {
-                self.end_fields(place, now_ms, effects);
+                // A command may look once for each of its arguments.
+                let most = if effects.count() < FIELDS_AT_ONCE { FIELDS_AT_ONCE } else { 0 };
+                self.end_fields(place, now_ms, most, effects);
             }
             return Some(slot);
         }
@@ -187,12 +189,18 @@ impl Keyspace {
         None
     }
 
-    /// Removes fields of a hash that have ended, unless effects are read-only, and hides the rest; returns how many
+    /// Removes at `most` so many fields of a hash that have ended, unless effects are read-only, and hides the rest; returns how many
     /// were removed. One field at least has not ended.
-    pub(super) fn end_fields(&mut self, place: Place<'_>, now_ms: u64, effects: &mut Effects) -> usize {
+    pub(super) fn end_fields(
+        &mut self,
+        place: Place<'_>,
+        now_ms: u64,
+        most: usize,
+        effects: &mut Effects,
+    ) -> usize {
         let Some(slot) = self.table.find(place.position, place.key) else { return 0 };
         let due = match self.table.get(slot).value() {
-            ValueRef::Hash(hash) if !effects.is_read_only() => hash.due(now_ms, FIELDS_AT_ONCE),
+            ValueRef::Hash(hash) if !effects.is_read_only() => hash.due(now_ms, most),
             _ => Vec::new(),
         };
         for field in &due {

@@ -234,6 +234,16 @@ impl Node {
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 
+    /// Bytes for which there is room, or may be made.
+    #[must_use]
+    pub fn room_at_most(&self) -> u64 {
+        match (self.live.maxmemory(), self.policy()) {
+            (0, _) => u64::MAX,
+            (limit, Some(policy)) if !policy.is_volatile => limit.saturating_sub(self.limit.used(0, limit)),
+            (limit, _) => limit.saturating_sub(self.used_memory()).max(limit / OVER_MAX),
+        }
+    }
+
     /// What a primary is told of this node, which has copies of its partitions.
     #[must_use]
     pub fn shortage(&self, primary: NodeId) -> Option<Shortage> {

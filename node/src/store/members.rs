@@ -229,6 +229,14 @@ impl<T: Named + Clone> Members<T> {
         self.blocks.is_empty()
     }
 
+    /// Does a clone have blocks of it too? By a look at three of them; those at its end are changed first.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        (1..4)
+            .filter_map(|quarter| self.blocks.get(self.blocks.len() * quarter / 4))
+            .any(|block| Arc::strong_count(block) > 1)
+    }
+
     /// The item with this index.
     #[must_use]
     pub fn get(&self, index: usize) -> Option<&T> {

@@ -6,11 +6,11 @@
 //! A service belongs to the place in hash order at which something was taken, and goes with the content of that
 //! place: as an effect beside what was taken, and, where the state of places is sent instead of effects (`stream`),
 //! with that state. So a copy knows of a service if, and only if, it has what the service did: also one that was
-//! repaired back, or that is being streamed at that moment. A client waits in one command at a time: at each place its
-//! last one is all that is kept.
+//! repaired back, or that is being streamed at that moment. A booth has one command at a time (`dispatch::blocking::booths`): at
+//! each place its last one is all that is kept.
 //!
 //! A service is needed while its client's node may ask for it. Each copy forgets it when it knows of a later one of that
-//! client, in whatever partition ([`Served::forget_over`]), or by age ([`Served::forget_old`]).
+//! booth, in whatever partition ([`Served::forget_over`]), or by age ([`Served::forget_old`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,18 +25,18 @@ pub const SERVICES_MAX: usize = 16_384;
 pub struct Token {
     /// The client's node.
     pub node: u64,
-    /// The client, as that node counts.
-    pub client: u64,
-    /// The command: a client's first has a number by chance, each later one the next.
+    /// Its booth there.
+    pub booth: u64,
+    /// The command: a booth's first has a number by chance, each later one the next.
     pub number: u64,
 }
 
 impl Token {
-    /// What it shares with the other commands of its client, and not with those of one that had the same id in another
+    /// What it shares with the other commands of its booth, and not with those of one that had the same number in another
     /// run. Of two commands in a series, the one with the lower number is over.
     #[must_use]
     pub fn series(self) -> (u64, u64, u32) {
-        (self.node, self.client, (self.number >> u32::BITS) as u32)
+        (self.node, self.booth, (self.number >> u32::BITS) as u32)
     }
 }
 
@@ -49,15 +49,15 @@ pub struct Service {
     pub token: Token,
 }
 
-/// Node, client and place.
+/// Node, booth and place.
 type Key = (u64, u64, HashPosition);
 
-/// The last command of each client that was served at each place, at most [`SERVICES_MAX`] in all.
+/// The last command of each booth that was served at each place, at most [`SERVICES_MAX`] in all.
 #[derive(Clone, Debug, Default)]
 pub struct Served {
-    /// By node, client and place: the command, and its age.
+    /// By node, booth and place: the command, and its age.
     last: BTreeMap<Key, (u64, u64)>,
-    /// By place, node and client.
+    /// By place, node and booth.
     places: BTreeSet<(HashPosition, u64, u64)>,
     /// By age, the oldest first.
     ages: BTreeMap<u64, Key>,
@@ -100,7 +100,7 @@ impl Served {
 
     /// The commands that are known.
     pub fn tokens(&self) -> impl Iterator<Item = Token> {
-        self.last.iter().map(|(&(node, client, _), &(number, _))| Token { node, client, number })
+        self.last.iter().map(|(&(node, booth, _), &(number, _))| Token { node, booth, number })
     }
 
     /// Forgets the commands that are over.
@@ -121,9 +121,9 @@ impl Served {
         gone.into_iter().for_each(|key| self.remove(key));
     }
 
-    fn remove(&mut self, (node, client, place): Key) {
-        self.places.remove(&(place, node, client));
-        if let Some((_, age)) = self.last.remove(&(node, client, place)) {
+    fn remove(&mut self, (node, booth, place): Key) {
+        self.places.remove(&(place, node, booth));
+        if let Some((_, age)) = self.last.remove(&(node, booth, place)) {
             self.ages.remove(&age);
         }
         if self.is_empty() {
@@ -131,14 +131,19 @@ impl Served {
         }
     }
 
-    /// This command has been served at `place`.
+    /// This command has been served at `place`. One whose client had left may be served behind the next of its booth,
+    /// which is the one that is asked for.
     pub fn note(&mut self, place: HashPosition, token: Token) {
-        let key = (token.node, token.client, place);
+        let key = (token.node, token.booth, place);
+        let known = self.last.get(&key).map(|&(number, _)| Token { number, ..token });
+        if known.is_some_and(|known| known.series() == token.series() && known.number > token.number) {
+            return;
+        }
         self.newest += 1;
         if let Some((_, age)) = self.last.insert(key, (token.number, self.newest)) {
             self.ages.remove(&age);
         }
-        self.places.insert((place, token.node, token.client));
+        self.places.insert((place, token.node, token.booth));
         self.ages.insert(self.newest, key);
         while self.ages.len() > SERVICES_MAX {
             let Some((_, &oldest)) = self.ages.first_key_value() else { break };
@@ -149,7 +154,7 @@ impl Served {
     /// Has this command been served?
     #[must_use]
     pub fn has(&self, token: Token) -> bool {
-        let of = |place| (token.node, token.client, place);
+        let of = |place| (token.node, token.booth, place);
         let mut commands = self.last.range(of(HashPosition::START)..=of(HashPosition::END));
         commands.any(|(_, (number, _))| *number == token.number)
     }
@@ -173,9 +178,9 @@ impl Served {
         places.iter().flat_map(at).collect()
     }
 
-    fn service(&self, (place, node, client): (HashPosition, u64, u64)) -> Option<(u64, Service)> {
-        let (number, age) = *self.last.get(&(node, client, place))?;
-        Some((age, Service { place, token: Token { node, client, number } }))
+    fn service(&self, (place, node, booth): (HashPosition, u64, u64)) -> Option<(u64, Service)> {
+        let (number, age) = *self.last.get(&(node, booth, place))?;
+        Some((age, Service { place, token: Token { node, booth, number } }))
     }
 
     /// What was served in `range` is exactly this.
@@ -194,8 +199,8 @@ impl Served {
 
     fn forget(&mut self, range: HashRange) {
         let from = (range.from, 0, 0);
-        while let Some(&(place, node, client)) = self.places.range(from..(range.until, 0, 0)).next() {
-            self.remove((node, client, place));
+        while let Some(&(place, node, booth)) = self.places.range(from..(range.until, 0, 0)).next() {
+            self.remove((node, booth, place));
         }
     }
 }
@@ -208,20 +213,21 @@ mod tests {
         HashPosition::new(place)
     }
 
-    fn token(client: u64, number: u64) -> Token {
-        Token { node: 1, client, number }
+    fn token(booth: u64, number: u64) -> Token {
+        Token { node: 1, booth, number }
     }
 
     #[test]
-    fn the_last_command_of_each_client_is_known() {
+    fn the_last_command_of_each_booth_is_known() {
         let mut served = Served::default();
         served.note(at(5), token(1, 10));
         served.note(at(5), token(2, 20));
         served.note(at(5), token(1, 11));
+        served.note(at(5), token(1, 10));
         assert!(!served.has(token(1, 10)) && served.has(token(1, 11)) && served.has(token(2, 20)));
-        assert!(!served.has(Token { node: 2, client: 1, number: 11 }));
-        for client in 3..3 + SERVICES_MAX as u64 {
-            served.note(at(client % 7), token(client, 1));
+        assert!(!served.has(Token { node: 2, booth: 1, number: 11 }));
+        for booth in 3..3 + SERVICES_MAX as u64 {
+            served.note(at(booth % 7), token(booth, 1));
         }
         assert!(!served.has(token(1, 11)) && !served.has(token(2, 20)) && served.has(token(3, 1)));
         assert_eq!((served.last.len(), served.places.len()), (SERVICES_MAX, SERVICES_MAX));
@@ -232,13 +238,13 @@ mod tests {
     fn what_is_old_is_forgotten_once_its_node_cannot_ask() {
         let mut served = Served::default();
         served.note(at(1), token(1, 1));
-        served.note(at(1), Token { node: 2, client: 1, number: 1 });
+        served.note(at(1), Token { node: 2, booth: 1, number: 1 });
         served.forget_old(|_| true);
         assert_eq!(served.len(), 2, "not old yet");
         served.note(at(1), token(2, 2));
         served.forget_old(|node| node == 1);
         assert!(!served.has(token(1, 1)) && served.has(token(2, 2)));
-        assert!(served.has(Token { node: 2, client: 1, number: 1 }));
+        assert!(served.has(Token { node: 2, booth: 1, number: 1 }));
         served.forget_half();
         assert!(served.len() == 1 && served.has(token(2, 2)));
     }

@@ -107,6 +107,10 @@ impl<'a> From<SmallSet<'a>> for SetRef<'a> {
 }
 
 impl<'a> SetRef<'a> {
+    pub(super) fn is_shared(self) -> bool {
+        matches!(self.0, FormRef::Table(table) if table.members.is_shared())
+    }
+
     /// What it is, if it is small.
     #[must_use]
     pub fn small(self) -> Option<SmallSet<'a>> {

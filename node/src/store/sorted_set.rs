@@ -153,6 +153,10 @@ impl<'a> From<PackedRef<'a>> for SortedSetRef<'a> {
 }
 
 impl<'a> SortedSetRef<'a> {
+    pub(super) fn is_shared(self) -> bool {
+        matches!(self.0, FormRef::Table(table) if table.members.is_shared())
+    }
+
     /// Its items, if it is nothing but them: member, score, member, score … in order.
     #[must_use]
     pub fn packed(self) -> Option<PackedRef<'a>> {

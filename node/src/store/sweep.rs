@@ -94,7 +94,7 @@ impl Keyspace {
                 effects.expired(place);
                 removed += 1;
             } else {
-                removed += self.end_fields(place, now_ms, effects);
+                removed += self.end_fields(place, now_ms, budget.saturating_sub(removed).max(1), effects);
             }
         }
         removed

@@ -38,6 +38,7 @@ fn bit_offset(argument: &[u8], width: Option<u32>) -> Result<usize, Stop> {
 /// Bytes that a string has at least after `SETBIT` or `BITFIELD`.
 pub(super) fn end_of(id: CommandId, args: &Args<'_>) -> usize {
     let last = match id {
+        CommandId::SetBit if !matches!(&args[3], b"0" | b"1") => None,
         CommandId::SetBit => bit_offset(&args[2], None).ok().map(|offset| offset / 8),
         _ => field::last_written(args),
     };

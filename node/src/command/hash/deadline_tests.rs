@@ -140,7 +140,7 @@ fn fields_end_by_themselves_the_earliest_first() {
     }
     bench.words("HSET h stays 1");
     let mut effects = Effects::new(true);
-    assert_eq!(bench.keyspace.sweep(NOW_MS + 51, 10, &mut effects).removed, 64, "some at once");
+    assert_eq!(bench.keyspace.sweep(NOW_MS + 51, 10, &mut effects).removed, 10, "some at once");
     bench.keyspace.check();
     while !bench.keyspace.sweep(NOW_MS + 51, 10, &mut effects).is_done {
         bench.keyspace.check();
@@ -157,8 +157,21 @@ fn a_reader_without_the_right_to_remove_does_not_see_what_has_ended() {
     let entry = bench.keyspace.look(place, NOW_MS + 200, &mut Effects::read_only()).expect("b is there");
     let crate::store::ValueRef::Hash(hash) = entry.value() else { panic!("a hash") };
     assert_eq!((hash.len(), hash.total()), (1, 3));
-    assert_eq!(hash.nth(0).map(|(field, value)| (field, value.bytes())), Some((&b"b"[..], &b"2"[..])));
     assert_eq!((hash.get(b"a"), hash.deadline(b"a")), (None, None));
     assert!(hash.iter().eq([(&b"b"[..], &b"2"[..])]));
     bench.keyspace.check();
+}
+
+#[test]
+fn a_command_that_looks_for_each_field_removes_few_that_have_ended() {
+    let (mut bench, fields) = (Bench::new(), String::from_iter((0..1000).map(|field| format!(" {field}"))));
+    bench.words(&format!("HSET h stays{} v", fields.replace(' ', " v ")));
+    bench.words(&format!("HPEXPIRE h 1 FIELDS 1000{fields}"));
+    bench.now_ms += 2;
+    assert_eq!(
+        bench.words(&format!("HPERSIST h FIELDS 1000{fields}")),
+        format!("*1000|{}", ":-2|".repeat(1000))
+    );
+    assert_eq!(bench.count, 64);
+    bench.expect(&[("HRANDFIELD h -2", "*2|$5|stays|$5|stays|"), ("HLEN h", ":1|")]);
 }

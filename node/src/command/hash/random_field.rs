@@ -1,5 +1,7 @@
 //! Fields by chance.
 
+use std::cell::OnceCell;
+
 use korum_protocol::resp::ProtocolVersion;
 
 use crate::command::sample::{Sample, open_one};
@@ -14,6 +16,7 @@ pub fn hrandfield(call: &mut Call<'_>) {
         let asked = call.args.get(2).map(|count| Sample::parse(count, option, "withvalues")).transpose()?;
         let (sample, with_values) = asked.unwrap_or((Sample::Repeated(1), false));
         let in_pairs = with_values && call.reply.version() == ProtocolVersion::Resp3;
+        let shown = OnceCell::new();
         sample.answer::<Hash>(
             call,
             move |size, reply| match asked {
@@ -21,7 +24,9 @@ pub fn hrandfield(call: &mut Call<'_>) {
                 None => open_one(size, reply),
             },
             move |hash, index, reply| {
-                let Some((field, value)) = hash.nth(index) else { return };
+                let all_shown = || Vec::from_iter((0..hash.total()).filter(|&at| hash.scanned(at).is_some()));
+                let at = if hash.len() < hash.total() { shown.get_or_init(all_shown)[index] } else { index };
+                let Some((field, value)) = hash.scanned(at) else { return };
                 if in_pairs {
                     reply.array(2);
                 }

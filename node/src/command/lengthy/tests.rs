@@ -1,5 +1,6 @@
 //! Which commands are taken for lengthy, each beside a like one that is not.
 
+use korum_protocol::command::resolve;
 use korum_protocol::resp::request::RequestParser;
 
 use super::*;
@@ -16,7 +17,8 @@ fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
     let args = &Args::new(line.as_bytes(), &ranges);
     let (keyspace, spec) = (&bench.keyspace, resolve(args).unwrap());
     let names = &Names::new(&keyspace.databases, bench.database, false);
-    Prospect { spec, args, names, keyspace, is_followed }.time() >= LENGTHY
+    Prospect { spec, args, names, keyspace, reputation: &Reputation::default(), is_followed }.time()
+        >= LENGTHY
 }
 
 /// Of each pair the first is lengthy, and the second is not.
@@ -147,10 +149,12 @@ fn of_a_stream_counts_what_is_left_to_be_read_or_pending() {
 }
 
 #[test]
-fn a_transaction_is_lengthy_by_all_of_its_commands_unless_it_has_a_script() {
+fn a_transaction_is_lengthy_by_all_of_its_commands() {
     let mut bench = bench();
     bench.words(&format!("sadd s a{}", numbers(MANY, 1)));
     bench.words(&format!("zadd z{}", numbers(MANY, 2)));
+    let reputation = Reputation::default();
+    reputation.note(Name::of_script(&digest(b"slow()")), LENGTHY);
     let is_lengthy = |lines: &[&str]| {
         let mut unit = UnitWriter::default();
         for line in lines {
@@ -159,12 +163,33 @@ fn a_transaction_is_lengthy_by_all_of_its_commands_unless_it_has_a_script() {
         let (request, mut parser) = (unit.finish(0, &[], false), RequestParser::unlimited());
         let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
         let names = &Names::new(&keyspace.databases, 0, false);
-        Prospect { spec: resolve(args).unwrap(), args, names, keyspace, is_followed: true }.time() >= LENGTHY
+        let (spec, reputation) = (resolve(args).unwrap(), &reputation);
+        Prospect { spec, args, names, keyspace, reputation, is_followed: true }.time() >= LENGTHY
     };
     assert!(is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"]));
     assert!(is_lengthy(&["incr n"; MANY]));
     let half = "zrangebyscore z 0 4500";
     assert!(is_lengthy(&["select 3", half, half]) && !is_lengthy(&["select 3", half]));
     assert!(!is_lengthy(&["select 3", "scard s", "incr n"]) && !is_lengthy(&["select none", "sort s alpha"]));
-    assert!(!is_lengthy(&["select 3", "sort s alpha", "eval return 0"]));
+    assert!(is_lengthy(&["incr n", "eval slow() 0"]) && !is_lengthy(&["incr n", "eval quick() 0"]));
+}
+
+#[test]
+fn many_hyperloglogs_are_lengthy() {
+    let mut bench = bench();
+    (1..=30).for_each(|key| drop(bench.words(&format!("pfadd {key}{}", numbers(5000, 1)))));
+    let (all, missing) = (format!("pfcount{}", numbers(30, 1)), format!("pfcount{}", " none".repeat(30)));
+    assert_pairs(&bench, &[(&all, "pfcount 1 2 3"), (&all, &missing)]);
+}
+
+#[test]
+fn few_changes_are_lengthy_while_a_copy_shares_the_collection() {
+    let mut bench = bench();
+    for (add, times, change) in [("zadd", 2, "zpopmin c 50"), ("sadd", 1, "spop c 400")] {
+        bench.words(&format!("{add} c{}", numbers(MANY, times)));
+        assert!(!is_lengthy(&bench, change, true), "{change}");
+        bench.words("copy c twin");
+        assert!(is_lengthy(&bench, change, true), "{change}");
+        bench.words("del c twin");
+    }
 }

@@ -32,6 +32,7 @@ use crate::env::Tick;
 use crate::env::random::random;
 use crate::net::clients::{Client, Flag, Unblock};
 use crate::net::forward::{Answer, ForwardError};
+use crate::net::peer::Tenure;
 use crate::node::Node;
 use crate::store::served::Token;
 use crate::store::waiting::Ticket;
@@ -40,11 +41,14 @@ use several::{Several, TOO_MANY_SLOTS};
 
 mod once;
 pub mod park;
+pub mod booths;
 mod several;
 pub mod tend;
 
 /// Longest pause before a command that could not run is tried again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// What a key takes that is waited for, beside the request, about, bytes.
+const KEY_BYTES: usize = 128;
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 const FULL: &str = "ERR too many clients wait in blocking commands on this node";
 
@@ -98,14 +102,16 @@ pub enum Attempt {
 
 /// Runs a request here, or lets it wait, without an await; its batch may want a turn first. `token`: of a client of
 /// another node, or of one whose command was at another node before; and whether it may have been served there.
+/// `tenure`: of the forward connection by which it came.
 pub fn begin(
     node: &Arc<Node>,
     view: &View,
     request: &Bytes,
     caller: Caller,
     token: Option<(Token, bool)>,
+    tenure: Option<Tenure>,
 ) -> Box<Batch> {
-    let parking = Parking { request: request.clone(), token, gauge: Arc::clone(&node.parked) };
+    let parking = Parking { request: request.clone(), token, tenure, gauge: Arc::clone(&node.parked) };
     run_now(node, view, request, caller, Some(parking))
 }
 
@@ -135,7 +141,7 @@ async fn attempt(
     caller: Caller,
     token: Option<(Token, bool)>,
 ) -> Attempt {
-    let mut batch = begin(node, view, request, caller, token);
+    let mut batch = begin(node, view, request, caller, token, None);
     batch.take_turns(node, request, None).await;
     Attempt::of(node, batch, caller)
 }
@@ -154,6 +160,7 @@ fn run_now(
     let may_wait = |args: &Args<'_>| resolve(args).is_ok_and(|spec| park::wanted(spec.id, args).is_some());
     match parser.whole(request).filter(|args| parking.is_none() || may_wait(args)) {
         Some(args) => {
+            batch.tenure = parking.as_ref().and_then(|parking| parking.tenure.clone());
             batch.parking = parking;
             batch.run_forwarded(node, view, &resolve(&args), &args, caller);
         }
@@ -206,6 +213,7 @@ pub(super) async fn run(
     encode_request(&args.iter().collect::<Vec<_>>(), &mut request);
     let wait = timeout(spec.id, args, node.clock().wall_ms());
     let slots = key_positions(spec, args).map(|keys| keys.map(|at| slot_of(&args[at])).collect::<Vec<_>>());
+    let booth = node.booths.take(node.id());
     let mut call = Blocking {
         node,
         spec,
@@ -214,17 +222,19 @@ pub(super) async fn run(
         request: request.freeze(),
         slots: slots.unwrap_or_default(),
         until: wait.map(|wait| node.clock().now() + wait),
-        token: Token { node: node.id().0, client: asker.client.id, number: asker.session.next_wait() },
+        token: booth.token,
         is_resumed: false,
         written: Vec::new(),
     };
     let _ = asker.client.take_unblock();
+    asker.client.set_blocked_bytes(call.request.len() + call.slots.len() * KEY_BYTES);
     let reply = match &several {
         Some(several) => call.run_several(several, may_wait(spec, args)).await,
         None => call.run().await,
     };
     asker.session.written.extend(call.written.drain(..));
     asker.client.set_flag(Flag::Blocked, false);
+    asker.client.set_blocked_bytes(0);
     reply.copy_to(out);
 }
 

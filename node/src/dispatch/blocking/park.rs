@@ -22,6 +22,7 @@ use crate::command::blocking::{READY_KEYS, block_option, ready_for};
 use crate::command::stream::fixed_request;
 use crate::command::{Call, Looks, Names};
 use crate::env::random::Random;
+use crate::net::peer::Tenure;
 use crate::replication::effect::{Effect, Effects};
 use crate::replication::primary::{Primary, Waits};
 use crate::script::Scripts;
@@ -105,6 +106,8 @@ pub struct Parking {
     pub request: Bytes,
     /// Of a client of another node: which command it is, and whether it has waited on a connection that broke.
     pub token: Option<(Token, bool)>,
+    /// Of the forward connection by which it came: once that is over, nobody would hear what it took.
+    pub tenure: Option<Tenure>,
     /// Where it is counted.
     pub gauge: Arc<Gauge>,
 }
@@ -115,6 +118,7 @@ pub struct Waiter {
     request: Bytes,
     caller: Caller,
     token: Option<Token>,
+    tenure: Option<Tenure>,
     sender: oneshot::Sender<Answered>,
     _share: Share,
 }
@@ -193,6 +197,7 @@ impl Parking {
             request: fixed.clone().unwrap_or(self.request),
             caller,
             token: self.token.map(|it| it.0),
+            tenure: self.tenure,
             sender,
             _share: share,
         };
@@ -292,7 +297,7 @@ fn run_queue(
     while let Some(ticket) = primary.waiting.next(position, wanted, at) {
         at = ticket;
         let Some(waiter) = primary.waiting.get(ticket) else { continue };
-        if waiter.sender.is_closed() {
+        if waiter.sender.is_closed() || waiter.tenure.as_ref().is_some_and(Tenure::is_over) {
             primary.waiting.remove(ticket);
             continue;
         }
@@ -345,6 +350,7 @@ impl Waiter {
                 keyspace: &mut *ground.keyspace,
                 now_ms: ground.now_ms,
                 is_full: false,
+                growth_max: u64::MAX,
                 random: &mut *ground.random,
                 effects: &mut *ground.effects,
                 looks: &mut *ground.looks,

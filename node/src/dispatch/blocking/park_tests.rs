@@ -5,7 +5,7 @@ use korum_protocol::command::table;
 use super::*;
 use crate::store::{Change, ListChange};
 
-const TOKEN: Token = Token { node: 3, client: 1, number: 77 };
+const TOKEN: Token = Token { node: 3, booth: 1, number: 77 };
 
 /// Where a command of these words is said to have been served, that has taken something at the place of `taken` and
 /// then put something at that of `put`.
@@ -24,7 +24,8 @@ fn noted(words: &[&[u8]], taken: &[u8], put: Option<&[u8]>) -> Option<HashPositi
     }
     let args = Args::new(&buffer, &ranges);
     let spec = table::lookup(words[0]).expect("a command");
-    let parking = Parking { request: Bytes::new(), token: Some((TOKEN, false)), gauge: Arc::default() };
+    let parking =
+        Parking { request: Bytes::new(), token: Some((TOKEN, false)), tenure: None, gauge: Arc::default() };
     let names = Names::new(&keyspace.databases, 0, false);
     parking.note_served(spec, &args, &names, &mut keyspace, &mut effects);
     let position = effects.places().last().flatten();

@@ -344,7 +344,7 @@ async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut B
     let view = node.view();
     if let Route::Forward(target, _) = route(&view, node.id(), caller.port, [slot]) {
         // Nobody asks whether it was served: it takes nothing.
-        let token = Token { node: node.id().0, client: 0, number: 0 };
+        let token = Token { node: node.id().0, booth: 0, number: 0 };
         let mut waiting = node.forwards().send_waiting(target, caller.to_bytes(), token, false, request);
         return match waiting.wait().await.ok()?.next()? {
             Answer::Reply(reply) => Some(reply),

@@ -3,7 +3,7 @@
 //! For: forgetting what no node can ask for any more, and a bound on all of it together.
 //! Not here: the services themselves (`store::served`).
 //!
-//! A client waits in one command at a time, so nobody asks for any but its last. For that one:
+//! A booth has one command at a time (`booths`), so nobody asks for any but its last. For that one:
 //!
 //! | of a node that | can ask for a service |
 //! |---|---|
@@ -26,8 +26,8 @@ use crate::store::served::Served;
 const LOOK: Duration = Duration::from_secs(1);
 /// After this time a service is old: far more than a connection that is dead can go unnoticed.
 const OLD: Duration = Duration::from_mins(5);
-/// Services of all partitions of a node: some 50 MiB. So many are there only when as many clients have waited within
-/// minutes; then the oldest are forgotten first.
+/// Services of all partitions of a node: some 50 MiB. So many are there only when as many clients have waited at
+/// once; then the oldest are forgotten first.
 const SERVICES_MAX: usize = 1 << 18;
 
 /// Runs until the task is dropped.
@@ -61,7 +61,7 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// Forgets all but the last command of each client; how many services are left, without those that came meanwhile.
+/// Forgets all but the last command of each booth; how many services are left, without those that came meanwhile.
 async fn forget_over(node: &Node) -> usize {
     let (mut last, mut left) = (HashMap::new(), 0);
     visit(node, |served| {

@@ -50,7 +50,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
     let read = async move {
         let mut spare: Option<Batch> = None;
         let mut glancer = Glancer::default();
-        let parkings = Parkings::new(&node, peer_node, &replies);
+        let parkings = Parkings::new(&node, peer_node, tenure.clone(), &replies);
         let mut effort = Effort::default();
         loop {
             effort.rest().await;

@@ -20,6 +20,7 @@ use crate::dispatch::blocking::{self, Attempt, unpark};
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::{Batch, Caller, Patron};
 use crate::env::random::random;
+use crate::net::peer::Tenure;
 use crate::node::Node;
 use crate::store::served::Token;
 use crate::store::waiting::Ticket;
@@ -42,10 +43,10 @@ impl Forwards {
         request: &Bytes,
     ) -> WaitingCall {
         let Some(channel) = self.channel(target) else { return WaitingCall { sent: None, receiver: None } };
-        let (client, number) = (token.client.to_be_bytes(), token.number.to_be_bytes());
+        let (booth, number) = (token.booth.to_be_bytes(), token.number.to_be_bytes());
         let mut requests = Rope::new();
         requests.push(request.clone());
-        let asked = channel.ask(WAITING, &[&caller, &client, &number, &[is_resumed.into()]], requests, 1);
+        let asked = channel.ask(WAITING, &[&caller, &booth, &number, &[is_resumed.into()]], requests, 1);
         let (id, receiver) = asked.unzip();
         WaitingCall { sent: id.map(|id| (channel, id)), receiver }
     }
@@ -95,6 +96,7 @@ enum Place {
 /// The commands of one peer that wait here. Dropping it, with the connection, takes all away.
 pub(super) struct Parkings {
     peer: NodeId,
+    tenure: Tenure,
     desk: Desk,
     /// Cancelled before they came: a long request comes in pieces, between which others pass.
     early: Mutex<VecDeque<u64>>,
@@ -116,9 +118,9 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Parkings {
-    pub fn new(node: &Arc<Node>, peer: NodeId, replies: &mpsc::Sender<Rope>) -> Self {
+    pub fn new(node: &Arc<Node>, peer: NodeId, tenure: Tenure, replies: &mpsc::Sender<Rope>) -> Self {
         let desk = Desk { node: Arc::clone(node), replies: replies.clone(), places: Arc::default() };
-        Self { peer, desk, early: Mutex::default(), given_up: Arc::default() }
+        Self { peer, tenure, desk, early: Mutex::default(), given_up: Arc::default() }
     }
 
     /// Who waits for the batch with this number.
@@ -133,17 +135,17 @@ impl Parkings {
         let mut caller = [0; CALLER_BYTES];
         body.try_copy_to_slice(&mut caller).map_err(text)?;
         let caller = Caller::forwarded(caller, self.peer).ok_or("unknown kind of caller")?;
-        let client = body.try_get_u64().map_err(text)?;
+        let booth = body.try_get_u64().map_err(text)?;
         let number = body.try_get_u64().map_err(text)?;
         let is_resumed = body.try_get_u8().map_err(text)? != 0;
-        let token = Token { node: self.peer.0, client, number };
+        let token = Token { node: self.peer.0, booth, number };
         let desk = self.desk.clone();
         if self.was_cancelled(id) {
             tokio::spawn(async move { desk.answer(id, &[Answer::NotExecuted]).await });
             return Ok(());
         }
-        let mut batch =
-            blocking::begin(&desk.node, &desk.node.view(), &body, caller, Some((token, is_resumed)));
+        let (token, tenure) = (Some((token, is_resumed)), Some(self.tenure.clone()));
+        let mut batch = blocking::begin(&desk.node, &desk.node.view(), &body, caller, token, tenure);
         if batch.wants_turn() {
             let (_stays, leaves) = oneshot::channel();
             lock(&desk.places).insert(id, Place::Line { _stays });

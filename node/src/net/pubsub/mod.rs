@@ -85,7 +85,7 @@ impl Hub {
         registry.add(client.id, client, topic, name)?;
         let counts = registry.counts(client.id);
         self.count(&registry);
-        client.set_subscriptions(counts);
+        client.set_subscriptions(counts, registry.memory(client.id));
         Ok(counts)
     }
 
@@ -95,7 +95,7 @@ impl Hub {
         registry.remove(client.id, topic, name);
         let counts = registry.counts(client.id);
         self.count(&registry);
-        client.set_subscriptions(counts);
+        client.set_subscriptions(counts, registry.memory(client.id));
         counts
     }
 
@@ -105,7 +105,7 @@ impl Hub {
             let mut registry = self.write();
             registry.leave(client.id);
             self.count(&registry);
-            client.set_subscriptions(Counts::default());
+            client.set_subscriptions(Counts::default(), 0);
         }
     }
 
@@ -204,7 +204,7 @@ impl Hub {
         for (channel, client) in moved {
             registry.remove(client.id, Topic::Shard, &channel);
             let counts = registry.counts(client.id);
-            client.set_subscriptions(counts);
+            client.set_subscriptions(counts, registry.memory(client.id));
             let write = |reply: &mut ReplyWriter<'_>| {
                 reply.push(3);
                 reply.bulk(b"sunsubscribe");

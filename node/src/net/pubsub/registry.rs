@@ -12,6 +12,8 @@ use korum_protocol::command::glob;
 const SUBSCRIPTIONS_MAX: usize = 1 << 20;
 /// Bytes of the names that one client subscribes to.
 const NAMES_BYTES_MAX: usize = 64 << 20;
+/// What a subscription takes beside its name, bytes: as measured of one that is the only one of its channel.
+const SUBSCRIPTION_BYTES: usize = 448;
 
 /// What can be subscribed to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -139,6 +141,12 @@ impl<S: Clone> Registry<S> {
 }
 
 impl<S> Registry<S> {
+    /// What a client's subscriptions take at most, about, bytes.
+    #[must_use]
+    pub fn memory(&self, id: u64) -> usize {
+        self.clients.get(&id).map_or(0, |own| own.bytes + own.counts().total() * SUBSCRIPTION_BYTES)
+    }
+
     /// What a client has subscribed to, by name.
     #[must_use]
     pub fn names(&self, id: u64, topic: Topic) -> Vec<Bytes> {

@@ -21,10 +21,14 @@ use korum_protocol::resp::ProtocolVersion;
 use super::clients::{Client, Flag};
 use super::outbox::{Frame, Limits};
 use crate::env::Tick;
+use crate::executor::drop_aside;
 use table::{Bounds, Ids, Table};
 
 /// Where the messages of a client that speaks RESP2 go: to another client that listens there.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
+
+/// By so many bytes one read makes the table smaller at most: some hundred keys.
+const SHRUNK_BYTES_MAX: usize = 32 << 10;
 
 /// Under which terms messages wait for clients.
 #[derive(Clone, Copy, Debug)]
@@ -126,7 +130,7 @@ impl Tracker {
         state.table.leave(client.id);
         let is_last = state.clients.is_empty();
         if is_last {
-            state.table.forget_all();
+            drop_aside(state.table.forget_all());
         }
         self.count.store(state.clients.len(), Ordering::SeqCst);
         drop(state);
@@ -175,6 +179,8 @@ impl Tracker {
         if let Some(tracked) = clients.get_mut(&client.id) {
             tracked.has_read = true;
         }
+        // Under bounds that were lowered, each read makes it a little smaller.
+        let least = table.bytes().saturating_sub(SHRUNK_BYTES_MAX);
         for key in keys {
             match (is_sure, hears_all) {
                 (true, true) => {}
@@ -182,7 +188,9 @@ impl Tracker {
                 (false, _) => tell(clients, &Ids::from_slice(&[client.id]), Some(key), terms),
             }
         }
-        while let Some((key, ids)) = table.forget_beyond(bounds) {
+        while table.bytes() > least
+            && let Some((key, ids)) = table.forget_beyond(bounds)
+        {
             tell(clients, &ids, Some(&key), terms);
         }
     }
@@ -213,7 +221,7 @@ impl Tracker {
         }
         let mut state = self.state();
         let State { table, clients } = &mut *state;
-        table.forget_all();
+        drop_aside(table.forget_all());
         let ids: Ids = clients.iter().filter(|(_, it)| it.has_read).map(|(id, _)| *id).collect();
         clients.values_mut().for_each(|it| it.has_read = false);
         tell(clients, &ids, None, terms);

@@ -83,9 +83,11 @@ impl Table {
         self.remove(index)
     }
 
-    /// Forgets all keys; prefixes stay.
-    pub fn forget_all(&mut self) {
-        (self.keys, self.bytes) = (Members::default(), 0);
+    /// Forgets all keys; prefixes stay. Dropping what it gives may take long.
+    #[must_use]
+    pub fn forget_all(&mut self) -> impl Send + use<> {
+        self.bytes = 0;
+        std::mem::take(&mut self.keys)
     }
 
     /// A client wants to be told of nothing any more. Keys that it has read go when they change.
@@ -94,6 +96,12 @@ impl Table {
             wanting.remove(&id);
             !wanting.is_empty()
         });
+    }
+
+    /// What the keys take, bytes.
+    #[must_use]
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Number of keys.
@@ -160,7 +168,7 @@ mod tests {
         assert_eq!(table.forget_beyond(none), Some((Bytes::from_static(b"a"), Ids::from_slice(&[1]))));
         assert_eq!((table.forget_beyond(none), table.bytes), (None, 0));
         table.remember(b"a", 1);
-        table.forget_all();
+        drop(table.forget_all());
         assert_eq!(table.len(), 0);
     }
 }

@@ -7,7 +7,7 @@
 //! ```text
 //! effect   = 1 key value | 2 key value deadline | 3 key | 4 key deadline | 5 key | 6 key bytes
 //!          | 7 key offset bytes | 8 | 9 key state | 10 key state deadline | 11 key change
-//!          | 12 key node client number | 13 room | 14 key | 15 key deadline
+//!          | 12 key node booth number | 13 room | 14 key | 15 key deadline
 //!          | 16 room from until
 //!            set           set until               delete  deadline         persist append
 //!            overwrite            clear  a collection, the same until       a change inside one
@@ -218,7 +218,7 @@ impl<'a> Effect<'a> {
             }
             Self::Served { key, token } => {
                 put_key(out, SERVED, key);
-                [token.node, token.client, token.number]
+                [token.node, token.booth, token.number]
                     .into_iter()
                     .for_each(|number| put_varint(out, number));
             }
@@ -300,8 +300,8 @@ impl<'a> Effect<'a> {
             PARTED_UNTIL => Self::Parted { key, deadline_ms: Some(take_varint(input)?) },
             CHANGE => Self::Change { key, change: change::take(input)? },
             SERVED => {
-                let (node, client) = (take_varint(input)?, take_varint(input)?);
-                Self::Served { key, token: Token { node, client, number: take_varint(input)? } }
+                let (node, booth) = (take_varint(input)?, take_varint(input)?);
+                Self::Served { key, token: Token { node, booth, number: take_varint(input)? } }
             }
             _ => {
                 let offset = take_length(input)?;
@@ -375,7 +375,7 @@ pub(super) mod tests {
             list(ListChange::Insert { index, item: bytes.into() }),
             list(ListChange::RemoveEqual { item: bytes, limit: index, from_back: false }),
             list(ListChange::RemoveEqual { item: bytes, limit: index, from_back: true }),
-            Effect::Served { key, token: Token { node: number as u64, client: 1, number: index as u64 } },
+            Effect::Served { key, token: Token { node: number as u64, booth: 1, number: index as u64 } },
             Effect::Change { key, change: Change::Set(SetChange::Add { member: bytes }) },
             Effect::Change { key, change: Change::Set(SetChange::Remove { member: bytes }) },
             Effect::Change { key, change: Change::SortedSet(SortedSetChange::Put { member: bytes, score }) },

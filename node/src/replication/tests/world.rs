@@ -177,7 +177,7 @@ pub(super) fn content(keyspace: &Keyspace) -> Content {
     let others = others.map(|key| keyspace.peek(&key, 0).map(|entry| entry.to_value())).collect();
     let services = keyspace.served.within(HashRange::ALL).into_iter();
     let mut services: Vec<_> =
-        services.map(|service| (service.place, service.token.client, service.token.number)).collect();
+        services.map(|service| (service.place, service.token.booth, service.token.number)).collect();
     services.sort_unstable();
     let values = (0..KEYS + GUESTS).map(|key| value_of(keyspace, key)).collect();
     Content { values, others, services }
@@ -185,7 +185,7 @@ pub(super) fn content(keyspace: &Keyspace) -> Content {
 
 /// The key of a queue, a client that waits there, and the command of it that was served.
 pub(super) fn service(queue: u64, client: u64, number: u64) -> ([u8; 1], String, Token) {
-    (name(KEYS + GUESTS + queue), format!("{client}:{number}"), Token { node: 1, client, number })
+    (name(KEYS + GUESTS + queue), format!("{client}:{number}"), Token { node: 1, booth: client, number })
 }
 
 /// A command that was served is known, if and only if what it did is there. (That holds for copies on the way too.)
@@ -203,7 +203,7 @@ pub(super) fn check_services(keyspace: &Keyspace) {
         }
         let known = keyspace.served.at(&[keyspace.hash_position(&key)]);
         for (client, done) in (0..CLIENTS).zip(done) {
-            let known = known.iter().find(|service| service.token.client == client);
+            let known = known.iter().find(|service| service.token.booth == client);
             assert_eq!(known.map(|service| service.token.number), done, "client {client} at queue {queue}");
             assert!(done.is_none_or(|number| keyspace.served.has(service(queue, client, number).2)));
         }

@@ -1,0 +1,80 @@
+//! How much a short request makes strings grow, told before it runs.
+//!
+//! For: room for `SETBIT` and kin, whose few bytes may ask for 512 MB: made afterwards, it would cost every key.
+//! Not here: making room (`store::limit`), how long it takes (`lengthy`).
+
+use std::collections::BTreeMap;
+
+use korum_protocol::command::CommandId;
+use korum_protocol::limits::BULK_BYTES_MAX;
+use korum_protocol::resp::Args;
+
+use super::transaction::is_called_off;
+use super::unit::Unit;
+use super::{Names, bitmap};
+use crate::store::partition::Partition;
+use crate::store::{Keyspace, ValueRef, integer};
+
+/// A string that ends before so many bytes is not looked at.
+const END_MIN: usize = 64 << 10;
+
+/// May [`growth`] be more than 0? Needs no lock.
+#[must_use]
+#[inline]
+pub fn may_grow(id: CommandId, args: &Args<'_>) -> bool {
+    id == CommandId::KorumExec || far_end(id, args).is_some()
+}
+
+/// As [`growth`], but 0 for a transaction that will do nothing.
+#[must_use]
+pub fn growth_on(id: CommandId, args: &Args<'_>, names: &Names, partition: &Partition, now_ms: u64) -> usize {
+    let Partition { keyspace, history, .. } = partition;
+    let is_void = unit_of(id, args).is_some_and(|unit| is_called_off(unit, keyspace, history, now_ms));
+    if is_void { 0 } else { growth(id, args, names, keyspace, now_ms) }
+}
+
+/// Bytes by which a command or a transaction makes strings longer, at offsets that it names. Each command is judged by
+/// the keys as they are before the first.
+#[must_use]
+pub fn growth(id: CommandId, args: &Args<'_>, names: &Names, keyspace: &Keyspace, now_ms: u64) -> usize {
+    let mut ends = BTreeMap::new();
+    let mut note = |id, args: &Args<'_>, names: &Names| {
+        if let Some(end) = far_end(id, args) {
+            let farthest = ends.entry(names.at(args, 1).to_vec()).or_default();
+            *farthest = end.max(*farthest);
+        }
+    };
+    match unit_of(id, args) {
+        Some(unit) => unit.foresee(names, |spec, args, names| note(spec.id, args, names)),
+        None => note(id, args, names),
+    }
+    let more = |(key, end): (Vec<u8>, usize)| match keyspace.peek(&key, now_ms).map(|entry| entry.value()) {
+        Some(ValueRef::String(string)) => end.saturating_sub(string.len()),
+        Some(_) => 0,
+        None => end,
+    };
+    ends.into_iter().map(more).sum()
+}
+
+fn unit_of<'a>(id: CommandId, args: &Args<'a>) -> Option<Unit<'a>> {
+    (id == CommandId::KorumExec).then(|| Unit::read(*args))?
+}
+
+#[inline]
+fn far_end(id: CommandId, args: &Args<'_>) -> Option<usize> {
+    let has_offset = matches!(id, CommandId::SetRange | CommandId::SetBit | CommandId::BitField);
+    has_offset.then(|| end_of(id, args, 0)).filter(|end| (END_MIN..=BULK_BYTES_MAX).contains(end))
+}
+
+/// How long the string has to be that a command changes in place, which has `len` bytes now; 0 if it changes none.
+pub(super) fn end_of(id: CommandId, args: &Args<'_>, len: usize) -> usize {
+    match id {
+        CommandId::Append => len + args[2].len(),
+        CommandId::SetRange if args[3].is_empty() => 0,
+        CommandId::SetRange => {
+            let offset = integer::parse(&args[2]).and_then(|offset| u32::try_from(offset).ok());
+            offset.map_or(0, |offset| offset as usize + args[3].len())
+        }
+        _ => bitmap::end_of(id, args),
+    }
+}
