@@ -168,11 +168,20 @@ fn what_a_command_takes_whose_time_to_wait_ends_while_it_runs_is_answered() {
     assert_eq!(patient(&cluster, other).call("ZCARD {big}sorted").expect("ZCARD").integer(), Some(20_000));
 }
 
+/// How many sorts take so long at least, by the quickest of three: the machine may hold up one of them.
+fn sorts_in(client: &mut Connection, time: Duration) -> usize {
+    let timed = |_| {
+        let began = Instant::now();
+        client.call(SORT).expect("SORT");
+        began.elapsed()
+    };
+    time.div_duration_f64((0..3).map(timed).min().expect("three")) as usize + 1
+}
+
 /// Has a transaction begin that sorts the set for about so long; its connection, and how many commands it has.
 fn sort_for(cluster: &Cluster, node: usize, time: Duration) -> (Connection, usize) {
-    let (mut client, began) = (patient(cluster, node), Instant::now());
-    client.call(SORT).expect("SORT");
-    let count = time.div_duration_f64(began.elapsed()) as usize + 1;
+    let mut client = patient(cluster, node);
+    let count = sorts_in(&mut client, time);
     let queued: Vec<_> = ["MULTI"].into_iter().chain(vec![SORT; count]).map(words).collect();
     client.pipeline(&queued).expect("they are queued");
     client.send(&request("EXEC")).expect("EXEC");
@@ -349,9 +358,8 @@ fn whose_time_to_wait_ends_in_the_line_takes_nobody_else_out_of_it() {
 fn what_was_given_up_in_the_line_does_not_come_behind_the_next_command() {
     let _alone = alone();
     let (cluster, primary, other) = with_set(100_000, "500ms");
-    let (mut client, began) = (patient(&cluster, primary), Instant::now());
-    client.call(SORT).expect("SORT");
-    let count = Duration::from_secs(3).div_duration_f64(began.elapsed()) as usize + 2;
+    let mut client = patient(&cluster, primary);
+    let count = sorts_in(&mut client, Duration::from_secs(3)) + 1;
     let mut line: Vec<_> = (0..count).map(|_| patient(&cluster, primary)).collect();
     line.iter_mut().for_each(|sorter| sorter.send(&request(SORT)).expect("SORT"));
     line[0].reply().expect("SORT");

@@ -5,7 +5,8 @@
 //! functions there are (`functions`).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -222,8 +223,9 @@ impl Scripts {
     /// Asks all of this kind that run now to end. False if none does.
     #[must_use]
     pub fn kill(&self, kind: Kind) -> bool {
+        let is_any = self.running[kind as usize].load(Acquire) > 0;
         self.kills[kind as usize].fetch_add(1, Relaxed);
-        self.running[kind as usize].load(Relaxed) > 0
+        is_any
     }
 
     /// How often those of this kind were asked to end.
@@ -233,7 +235,8 @@ impl Scripts {
     }
 
     /// A script or function begins; it has ended when the guard is dropped. `worker`: whose thread it holds, if any.
-    /// `function`: its name, and the command with its arguments.
+    /// `function`: its name, and the command with its arguments. It has read [`Self::kills`] before, so it misses no
+    /// kill that has seen it.
     #[must_use]
     pub fn begin(
         &self,
@@ -241,7 +244,7 @@ impl Scripts {
         worker: Option<usize>,
         function: Option<(&Bytes, &[u8], Args<'_>)>,
     ) -> Running<'_> {
-        self.running[kind as usize].fetch_add(1, Relaxed);
+        self.running[kind as usize].fetch_add(1, Release);
         let since = Clock::system().now();
         let begun = worker.map(|worker| &self.begun[worker % THREADS]);
         begun.inspect(|begun| begun.store(since.0, Relaxed));

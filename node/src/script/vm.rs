@@ -129,8 +129,8 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         let function = vm.compile(script.digest, header.body)?;
         call.scripts.keep(script.digest, script.source);
         let scripts = Arc::clone(call.scripts);
-        let _running = scripts.begin(Kind::Script, worker(), None);
         vm.watch.begin(&vm.lua, &scripts, Running::Script, scripts.time_limit());
+        let _running = scripts.begin(Kind::Script, worker(), None);
         let reads_only = header.reads_only || script.reads_only;
         let rights = host::rights_of(call)?;
         vm.watch.ask_as(rights.clone());
@@ -151,9 +151,9 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
     let outcome = with_vm(|vm| {
         let function = vm.function_of(which.kept, &which.function.name)?;
         let scripts = Arc::clone(call.scripts);
+        vm.watch.begin(&vm.lua, &scripts, Running::Function, scripts.time_limit());
         let _running =
             scripts.begin(Kind::Function, worker(), Some((&which.function.name, which.command, which.words)));
-        vm.watch.begin(&vm.lua, &scripts, Running::Function, scripts.time_limit());
         let rights = host::rights_of(call)?;
         vm.watch.ask_as(rights.clone());
         let commands = Commands::new(
