@@ -27,7 +27,6 @@ const STACK_BYTES: usize = 16 << 20;
 
 /// How much less urgent the thread aside is, as `nice` counts: with both at work a worker gets three times as much of a
 /// processor. Enough that moves and copies that were lost come to an end on a machine that is always busy.
-#[cfg(not(feature = "sim"))]
 const NICE_ASIDE: i32 = 5;
 
 /// Threads of each worker for what blocks on the disk or takes long ([`blocking`]).
@@ -35,8 +34,7 @@ const NICE_ASIDE: i32 = 5;
 const BLOCKING_MAX: usize = 8;
 
 /// Makes this thread less urgent than the workers. A system that refuses has one more thread like the others.
-#[cfg(not(feature = "sim"))]
-fn give_way() {
+pub fn give_way() {
     let _ = rustix::process::nice(NICE_ASIDE);
 }
 

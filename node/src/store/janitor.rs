@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Garbage;
-use crate::executor::let_others_go_first;
+use crate::executor::{give_way, let_others_go_first};
 
 /// Pieces of garbage that may wait; beyond that the worker that made one drops it itself. Whole partitions are not counted:
 /// all of them come at once, and take longer to be filled again than to be dropped.
@@ -18,7 +18,7 @@ const WAITING_MAX: usize = 1024;
 /// Garbage, and its place among those that are counted.
 type Piece = (Garbage, Option<OwnedSemaphorePermit>);
 
-/// A thread that only drops.
+/// A thread that only drops, and gives way to workers.
 pub struct Janitor {
     sender: Sender<Piece>,
     places: Arc<Semaphore>,
@@ -56,6 +56,7 @@ impl Janitor {
 }
 
 fn drop_all(pieces: Receiver<Piece>) {
+    give_way();
     for (garbage, _place) in pieces {
         let was_table = garbage.has_table();
         drop(garbage);
