@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use korum_protocol::command::CommandId;
+use korum_protocol::command::{CommandId, resolve};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
@@ -22,7 +22,11 @@ const END_MIN: usize = 64 << 10;
 #[must_use]
 #[inline]
 pub fn may_grow(id: CommandId, args: &Args<'_>) -> bool {
-    id == CommandId::KorumExec || far_end(id, args).is_some()
+    let is_far = |args: Args<'_>| resolve(&args).is_ok_and(|spec| far_end(spec.id, &args).is_some());
+    match unit_of(id, args) {
+        Some(unit) => unit.commands().any(is_far),
+        None => far_end(id, args).is_some(),
+    }
 }
 
 /// As [`growth`], but 0 for a transaction that will do nothing.
@@ -56,6 +60,7 @@ pub fn growth(id: CommandId, args: &Args<'_>, names: &Names, keyspace: &Keyspace
     ends.into_iter().map(more).sum()
 }
 
+#[inline]
 fn unit_of<'a>(id: CommandId, args: &Args<'a>) -> Option<Unit<'a>> {
     (id == CommandId::KorumExec).then(|| Unit::read(*args))?
 }
