@@ -136,6 +136,8 @@ pub struct Prospect<'a> {
     pub keyspace: &'a Keyspace,
     /// Which scripts have taken long.
     pub reputation: &'a Reputation,
+    /// Unix ms.
+    pub now_ms: u64,
     /// The partition has copies, which get its effects.
     pub is_followed: bool,
 }
@@ -276,6 +278,12 @@ impl Prospect<'_> {
         let count =
             |count: Option<i64>, default| count.map_or(default, |count| count.unsigned_abs() as usize);
         match (id, value) {
+            // While fields have ended and are not removed yet, all are looked at.
+            (HRandField, ValueRef::Hash(hash))
+                if hash.next_deadline().is_some_and(|due| due < self.now_ms) =>
+            {
+                count(number(2), 1).max(hash.total())
+            }
             // One may come again and again.
             (SRandMember | HRandField | ZRandMember, _) if number(2) < Some(0) => count(number(2), 1),
             (SRandMember | HRandField | ZRandMember | SPop | LPop | RPop | ZPopMin | ZPopMax, _) => {

@@ -144,8 +144,9 @@ impl Batch {
         let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
         let names = Names::of(&keyspace.databases, caller);
         if !may_take_long {
-            let reputation = &node.scripts.reputation;
-            let time = Prospect { spec, args, names: &names, keyspace, reputation, is_followed }.time();
+            let (reputation, now_ms) = (&node.scripts.reputation, self.means.now_ms);
+            let time =
+                Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed }.time();
             if time >= LENGTHY {
                 self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command) });
                 return false;

@@ -151,7 +151,9 @@ impl Batch {
         }
         let (keyspace, reputation) = (&partition.keyspace, &node.scripts.reputation);
         let names = Names::of(&keyspace.databases, caller);
-        let time = Prospect { spec, args, names: &names, keyspace, reputation, is_followed: false }.time();
+        let now_ms = self.means.now_ms;
+        let time =
+            Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed: false }.time();
         if time >= LENGTHY {
             return false;
         }

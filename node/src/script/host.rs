@@ -218,14 +218,16 @@ impl<'c, 'a> Commands<'c, 'a> {
         }
         let names = self.call.names.with(self.database);
         let (keyspace, reputation) = (&*self.call.keyspace, &self.call.scripts.reputation);
+        let now_ms = self.call.now_ms;
         if may_grow(spec.id, &args) {
-            let grown = self.grown + growth(spec.id, &args, &names, keyspace, self.call.now_ms) as u64;
+            let grown = self.grown + growth(spec.id, &args, &names, keyspace, now_ms) as u64;
             if grown > self.call.growth_max {
                 return Err(OUT_OF_MEMORY.into());
             }
             self.grown = grown;
         }
-        let prospect = Prospect { spec, args: &args, names: &names, keyspace, reputation, is_followed: true };
+        let prospect =
+            Prospect { spec, args: &args, names: &names, keyspace, reputation, now_ms, is_followed: true };
         watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));
         nested.looks.prepare(spec, self.marks_access);

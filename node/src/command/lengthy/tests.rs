@@ -17,8 +17,8 @@ fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
     let args = &Args::new(line.as_bytes(), &ranges);
     let (keyspace, spec) = (&bench.keyspace, resolve(args).unwrap());
     let names = &Names::new(&keyspace.databases, bench.database, false);
-    Prospect { spec, args, names, keyspace, reputation: &Reputation::default(), is_followed }.time()
-        >= LENGTHY
+    let (reputation, now_ms) = (&Reputation::default(), bench.now_ms);
+    Prospect { spec, args, names, keyspace, reputation, now_ms, is_followed }.time() >= LENGTHY
 }
 
 /// Of each pair the first is lengthy, and the second is not.
@@ -98,6 +98,8 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
         ],
     );
     assert!(!is_lengthy(&bench, "rename h other", false), "without copies only a name changes");
+    bench.now_ms += 100_000;
+    assert_pairs(&bench, &[("hrandfield ending", "hrandfield h")]);
 }
 
 #[test]
@@ -164,7 +166,7 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
         let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
         let names = &Names::new(&keyspace.databases, 0, false);
         let (spec, reputation) = (resolve(args).unwrap(), &reputation);
-        Prospect { spec, args, names, keyspace, reputation, is_followed: true }.time() >= LENGTHY
+        Prospect { spec, args, names, keyspace, reputation, now_ms: 0, is_followed: true }.time() >= LENGTHY
     };
     assert!(is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"]));
     assert!(is_lengthy(&["incr n"; MANY]));
