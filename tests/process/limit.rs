@@ -32,9 +32,11 @@ fn limited(cluster: &Cluster, policy: &str, nodes: usize) -> Vec<Connection> {
     clients
 }
 
-/// The limit that leaves an empty node so much for data. Of any it has 8 MiB, and a quarter of the rest.
+/// The limit that leaves an empty node so much for data. Of any it has 8 MiB, and a quarter of the rest; what a tenth of it
+/// lacks to 9 MiB is for buffers.
 fn limit_for(client: &mut Connection, room: u64) -> u64 {
-    (client.figure("used_memory") + room).min(4 * room - 3 * (8 << 20))
+    let needed = client.figure("used_memory") + room;
+    needed.max((needed + (9 << 20)) / 11 * 10).min(4 * room - 3 * (8 << 20))
 }
 
 /// Whether a node uses less memory than so many bytes, for [`wait::until`].
@@ -232,7 +234,8 @@ fn clients_that_read_nothing_are_closed_and_no_key_goes_for_them() {
     let item = vec![b'i'; VALUE_BYTES];
     let push: Vec<&[u8]> = [&b"RPUSH"[..], b"list"].into_iter().chain((0..2000).map(|_| &item[..])).collect();
     assert_eq!(client.call_bytes(&push).expect("RPUSH").integer(), Some(2000));
-    while client.figure("used_memory") < limit / 16 * 15 {
+    // By what is resident: the node has yet to learn what its allocator loses, and keys may go for that.
+    while client.figure("used_memory_rss") < limit / 8 * 7 {
         let mark = client.figure("used_memory");
         assert!(fill(client, &format!("k{mark}"), 500, &[]).is_empty());
     }

@@ -6,8 +6,9 @@
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
-//! least of the last looks, so that buffers that come and go push no data out. A limit that is too small for the
-//! node itself cannot be kept anyway, and leaves room for data.
+//! least of the last looks, so that buffers that come and go push no data out. They have the tenth above the limit; where
+//! that is too little, the rest is reserved below it. A limit that is too small for the node itself cannot be kept anyway,
+//! and leaves room for data.
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
 //! copies of says so to their primaries, and they evict for it.
@@ -51,6 +52,8 @@ const OUT_OF_MEMORY_THERE: &str =
 
 /// So much of any limit is for data, bytes, and a quarter of the rest, whatever the node needs itself.
 const ROOM_MIN: u64 = 8 << 20;
+/// What is resident above the limit while values of 1 MB are on their way from clients and from two primaries, bytes.
+const BUFFER_BYTES: u64 = 9 << 20;
 /// Pause of making room while others have to do something.
 const ROUND: Duration = Duration::from_millis(2);
 /// Looks of which the least counts.
@@ -152,8 +155,18 @@ impl Limit {
     /// Memory that is used with so much data, bytes, under a limit of so many; 0 is none.
     #[must_use]
     fn used(&self, data: u64, limit: u64) -> u64 {
-        let beside = self.base.load(Relaxed) + data.max(DATA_MIN) * self.loss.load(Relaxed) / 1024;
-        data + if limit == 0 { beside } else { beside.min(limit.saturating_sub(ROOM_MIN) / 4 * 3) }
+        let overhead = self.overhead(data);
+        data + if limit == 0 { overhead } else { (overhead + reserve(limit)).min(beside_max(limit)) }
+    }
+
+    /// What the node and its allocator need beside so much data, bytes.
+    fn overhead(&self, data: u64) -> u64 {
+        self.base.load(Relaxed) + data.max(DATA_MIN) * self.loss.load(Relaxed) / 1024
+    }
+
+    /// What counts as used and is kept free for buffers, bytes.
+    fn reserved(&self, data: u64, limit: u64) -> u64 {
+        reserve(limit).min(beside_max(limit).saturating_sub(self.overhead(data)))
     }
 
     /// By how much less is used when so many `bytes` of the data go.
@@ -305,6 +318,16 @@ impl Node {
     }
 }
 
+/// What buffers need of a limit, beside the tenth above it, bytes.
+fn reserve(limit: u64) -> u64 {
+    BUFFER_BYTES.saturating_sub(limit / 10)
+}
+
+/// The most that counts against a limit beside data, bytes.
+fn beside_max(limit: u64) -> u64 {
+    limit.saturating_sub(ROOM_MIN) / 4 * 3
+}
+
 fn patience(policy: Policy) -> Duration {
     if policy.is_volatile { PATIENCE } else { PATIENCE_ALL_KEYS }
 }
@@ -338,7 +361,8 @@ mod tests {
     fn a_higher_limit_leaves_more_for_data_and_from_some_size_on_the_node_counts_in_full() {
         let limit = Limit { base: AtomicU64::new(24 << 20), ..Limit::new(0) };
         let room = |mib: u64| mib - (limit.used(0, mib << 20) >> 20);
-        assert_eq!([1, 8, 12, 24, 40, 100].map(room), [1, 8, 9, 12, 16, 76]);
+        assert_eq!([1, 8, 12, 24, 40, 60, 100].map(room), [1, 8, 9, 12, 16, 33, 76]);
+        assert_eq!([0, 40, 44, 60, 100].map(|mib| limit.reserved(0, mib << 20) >> 20), [0, 0, 3, 3, 0]);
     }
 
     #[test]
@@ -348,7 +372,7 @@ mod tests {
             (0..2 * LOOKS).for_each(|_| limit.learn((16 + data + 4) << 20, data << 20, &mut looks));
             [0, 32].map(|mib| (limit.used(data << 20, mib << 20) >> 20) - data)
         };
-        assert_eq!([4, 12, 64, 30, 4].map(&mut used_at), [[16, 16], [20, 18], [20, 18], [20, 18], [16, 16]]);
+        assert_eq!([4, 12, 64, 30, 4].map(&mut used_at), [[16, 18], [20, 18], [20, 18], [20, 18], [16, 18]]);
     }
 
     #[test]

@@ -91,17 +91,19 @@ impl Watch {
     /// A look; returns how long it is to the next.
     pub(super) fn look(&mut self, node: &Node, now: Tick) -> Duration {
         let (resident, limit) = (process::resident_bytes(), node.live.maxmemory());
-        node.limit.swell.note(resident.saturating_sub(self.held), limit, now);
+        let taken =
+            resident.saturating_sub(self.held) + node.limit.reserved(node.store().counted_bytes(), limit);
+        node.limit.swell.note(taken, limit, now);
         let near = limit / NEAR_PART;
+        self.growth.note(resident, now);
+        let expected = taken + self.growth.bytes / 2;
         // A long value may have to wait with less than that.
-        let is_swollen =
-            limit > 0 && (resident.saturating_sub(self.held) > limit + near || node.limit.swell.is_felt());
+        let is_swollen = limit > 0 && (expected > limit + near || node.limit.swell.is_felt());
         if is_swollen || self.counted.is_none_or(|last| now.since(last) >= LOOK) {
             self.counted = Some(now);
             self.count(node, resident, now, is_swollen);
         }
-        self.growth.note(resident, now);
-        if limit > 0 && resident + self.growth.bytes > limit - near { LOOK_NEAR } else { LOOK }
+        if limit > 0 && resident.max(taken) + self.growth.bytes > limit - near { LOOK_NEAR } else { LOOK }
     }
 
     fn count(&mut self, node: &Node, resident: u64, now: Tick, is_swollen: bool) {
