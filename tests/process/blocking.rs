@@ -52,6 +52,19 @@ fn who_closes_its_side_gets_what_is_there_and_nothing_that_comes_later() {
 }
 
 #[test]
+fn replies_before_a_command_that_waits_do_not_wait_with_it() {
+    let cluster = Cluster::start(2);
+    for node in [0, 1] {
+        let mut client = cluster.client(node);
+        client.send(b"SET key v\r\nPING\r\nBLPOP queue 0\r\n").expect("sent");
+        assert!(client.reply().expect("SET").is_ok());
+        assert_eq!(client.reply().expect("PING").text(), "PONG");
+        cluster.client(0).call("RPUSH queue late").expect("RPUSH");
+        assert_eq!(item(&client.reply().expect("BLPOP")), "late");
+    }
+}
+
+#[test]
 fn whoever_waits_is_served_in_order_through_every_node() {
     let cluster = Cluster::start(3);
     for round in 0..6 {

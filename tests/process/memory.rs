@@ -133,6 +133,62 @@ fn of_commands_that_waited_one_after_the_other_only_the_last_is_remembered() {
 }
 
 #[test]
+fn connections_keep_nothing_of_large_values_that_are_gone() {
+    let cluster = Cluster::start(2);
+    let resident_mib = || (resident_bytes(cluster.pid(0)) + resident_bytes(cluster.pid(1))) >> 20;
+    let (value, empty) = (vec![b'v'; 16 << 20], resident_mib());
+    // Some keys are of the other node.
+    let mut clients: Vec<_> = (0..16).map(|_| cluster.client(0)).collect();
+    for (number, client) in clients.iter_mut().enumerate() {
+        assert!(client.call_bytes(&[b"SET", number.to_string().as_bytes(), &value]).expect("SET").is_ok());
+    }
+    assert!(cluster.client(0).call("FLUSHALL").expect("FLUSHALL").is_ok());
+    wait::until("memory is given back", Duration::from_secs(20), || {
+        let more = resident_mib().saturating_sub(empty);
+        if more < 40 { Ok(()) } else { Err(format!("{more} MiB more are resident than at first")) }
+    });
+}
+
+#[test]
+fn a_value_does_not_keep_the_buffer_of_a_longer_request_before_it() {
+    let cluster = Cluster::start(1);
+    let (mut client, value) = (cluster.client(0), vec![b'v'; 4 << 20]);
+    let empty = resident_bytes(cluster.pid(0));
+    for key in 0..40 {
+        assert!(client.call_bytes(&[b"SET", &value]).expect("an answer").error().is_some());
+        assert!(client.call_bytes(&[b"SET", &[key], &value[..300_000]]).expect("SET").is_ok());
+    }
+    let more_mib = resident_bytes(cluster.pid(0)).saturating_sub(empty) >> 20;
+    assert!(more_mib < 50, "{more_mib} MiB for values of 12");
+}
+
+#[test]
+fn commands_that_wait_at_another_node_keep_no_buffers_of_what_came_with_them() {
+    let cluster = Cluster::start(2);
+    let key = (0..).map(|number| format!("key:{number}")).find(|key| cluster.primary_of(key) == 1);
+    let (key, value) = (key.expect("every node is primary of some keys"), vec![b'v'; 1 << 20]);
+    let (mut writer, empty) = (cluster.client(0), resident_bytes(cluster.pid(1)));
+    let mut waiters: Vec<_> = (0..200).map(|_| cluster.client(0)).collect();
+    for waiter in &mut waiters {
+        assert!(writer.call_bytes(&[b"SET", key.as_bytes(), &value]).expect("SET").is_ok());
+        waiter.send(&request(&format!("BLPOP {{{key}}}queue 0"))).expect("it is sent");
+    }
+    wait::so("all wait", || cluster.figure("commands_waiting") == 200);
+    let more_mib = resident_bytes(cluster.pid(1)).saturating_sub(empty) >> 20;
+    assert!(more_mib < 30, "{more_mib} MiB for one value and 200 short requests");
+}
+
+#[test]
+fn a_large_value_is_resident_once_also_with_options_behind_it() {
+    let cluster = Cluster::start(1);
+    let (mut client, value) = (cluster.client(0), vec![b'v'; 64 << 20]);
+    let empty = client.figure("used_memory_rss_peak");
+    assert!(client.call_bytes(&[b"SET", b"k", &value, b"EX", b"100", b"NX"]).expect("SET").is_ok());
+    let more_mib = (client.figure("used_memory_rss_peak") - empty) >> 20;
+    assert!(more_mib < 96, "{more_mib} MiB for a value of 64");
+}
+
+#[test]
 fn backlogs_keep_no_pages_of_values_that_are_gone() {
     const KEYS: usize = 190_000;
     let _alone = alone();

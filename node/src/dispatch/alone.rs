@@ -18,7 +18,7 @@ use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
 use super::keyless::{Asker, ask_cluster};
 use super::{
-    blocking, databases, functions, keys, notable, publish, scripts, settings, stop, transaction, users, wait,
+    databases, functions, keys, notable, publish, scripts, settings, stop, transaction, users, wait,
 };
 use crate::admin::{info, snapshot};
 use crate::cluster::{MeetError, ReformError};
@@ -111,9 +111,6 @@ pub async fn run(
                 Err(text) => reply.error(&text),
             }
             return;
-        }
-        _ if blocking::runs_alone(spec, args, caller) => {
-            return blocking::run(node, spec, args, caller, asker, out).await;
         }
         CommandId::SwapDb => return databases::swap(node, args, caller, &mut reply).await,
         CommandId::FlushDb | CommandId::FlushAll => {

@@ -111,6 +111,7 @@ impl Batch {
         if self.sampler.is_due(&mut self.means.random) {
             notable::note_keys(node, spec, args, caller.database);
         }
+        self.effects.end();
         if self.effects.has_garbage() {
             node.discard(self.effects.take_garbage());
         }

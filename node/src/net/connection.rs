@@ -199,21 +199,22 @@ impl Connection {
         }
         self.input.advance(consumed);
         if consumed > 0 {
+            self.leave_buffer(consumed);
             self.end_turn();
         }
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
-                let request = self.input.split_to(length).freeze();
+                let request = self.take_request(length);
                 // It may wait for any time.
                 self.end_turn();
-                Box::pin(self.run_alone(spec, &request)).await;
+                Box::pin(self.run_alone(spec, request.buffer())).await?;
                 used += length;
             }
             After::Large(spec, length) => {
                 // Its own replies, and those of its slices, begin with an empty buffer.
                 self.write().await?;
-                let request = self.input.split_to(length).freeze();
+                let request = self.take_request(length);
                 Box::pin(self.run_large(spec, request)).await;
                 self.end_turn();
                 used += length;
@@ -324,9 +325,14 @@ impl Connection {
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
     }
 
-    async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) {
+    async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) -> io::Result<()> {
         let mut parser = RequestParser::unlimited();
         let args = parser.whole(request).expect("a request that was parsed before");
+        let waits = spec.id == CommandId::Wait || blocking::may_wait(spec, &args);
+        if waits && !self.output.is_empty() {
+            // Its client may need the replies before it to end the wait.
+            self.write().await?;
+        }
         let (caller, start) =
             (self.session.caller(self.node.config().cluster.consistency), self.output.mark());
         self.announce(spec, &args, caller);
@@ -336,7 +342,6 @@ impl Connection {
         let began = self.node.clock().now();
         client.touch(began, spec.full_name);
         let measure = alone::is_work(spec).then(|| Measure::begin(&self.node, spec, &args));
-        let waits = spec.id == CommandId::Wait || blocking::may_wait(spec, &args);
         let mut asker = Asker { session: &mut self.session, client };
         let mut has_closed = false;
         let is_left = async {
@@ -349,9 +354,16 @@ impl Connection {
             client.wait_no_more(Unblock::Timeout);
             std::future::pending().await
         };
+        let run = async {
+            if blocking::runs_alone(spec, &args, caller) {
+                blocking::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
+            } else {
+                alone::run(&self.node, spec, &args, caller, &mut asker, self.output.copied_mut()).await;
+            }
+        };
         let mut is_gone = tokio::select! {
             biased;
-            () = alone::run(&self.node, spec, &args, caller, &mut asker, self.output.copied_mut()) => false,
+            () = run => false,
             () = is_left, if waits => true,
             () = client.killed() => true,
         };
@@ -371,6 +383,7 @@ impl Connection {
             self.output.truncate(start);
         }
         self.session.closing |= is_gone;
+        Ok(())
     }
 }
 

@@ -21,6 +21,10 @@ use crate::executor::worker_number;
 use crate::net::socket::Socket;
 use crate::store::Source;
 
+/// A request of so many bytes is a batch of its own, and its buffer may be kept as the value in it.
+pub(super) const LARGE_REQUEST_BYTES: usize = 256 << 10;
+/// Behind a large value there is room of this part of it for the rest of its request, such as `EX 60`.
+const TAIL_PART: usize = 128;
 /// Bytes read at once of a large request, a few hundred microseconds.
 const READ_BYTES_MAX: usize = 1 << 20;
 /// While little has come of a request, it gets room for so many times as much.
@@ -35,9 +39,25 @@ const COUNT_ANEW: Duration = Duration::from_secs(1);
 const WRITE_BYTES: usize = 512 << 10;
 
 impl Connection {
+    /// Takes a request of so many bytes from the front of the input.
+    pub(super) fn take_request(&mut self, length: usize) -> Source {
+        let room = self.input.capacity();
+        let request = Source::within(self.input.split_to(length).freeze(), room);
+        self.leave_buffer(length);
+        request
+    }
+
+    /// Requests of so many bytes have left the input. A buffer that has grown for them goes with them.
+    pub(super) fn leave_buffer(&mut self, bytes: usize) {
+        if bytes >= LARGE_REQUEST_BYTES && self.input.len() <= bytes {
+            self.input = BytesMut::from(&self.input[..]);
+        }
+    }
+
     /// Runs a request that has a batch of its own: its long strings are kept without copying them, or copied
     /// beforehand while other tasks get their turn, and one with very many keys is run in slices.
-    pub(super) async fn run_large(&mut self, spec: &'static CommandSpec, request: Bytes) {
+    pub(super) async fn run_large(&mut self, spec: &'static CommandSpec, mut source: Source) {
+        let request = source.buffer().clone();
         self.node.stats.of(worker_number()).add_own(Counter::Commands, 1);
         self.place.client.touch(self.node.clock().now(), spec.full_name);
         let caller = self.session.caller(self.node.config().cluster.consistency);
@@ -52,13 +72,13 @@ impl Connection {
                 slices.take_reply(&self.output, &mut reply);
                 self.output.clear();
             }
+            drop(source);
             self.stride = slices.finish(caller, reply, &mut self.output);
             self.count_call(spec.id, Some(self.node.clock().now().since(began)));
             if self.session.end_command() {
                 self.output.clear();
             }
         } else {
-            let mut source = Source::of(request.clone());
             source.copy_out(args.ranges().iter().cloned()).await;
             self.run_batch_of_one(spec, &request, &args, source, true).await;
         }
@@ -151,7 +171,8 @@ impl Connection {
     pub(super) async fn make_room(&mut self) -> usize {
         let (wanted, spare) = (self.parser.wanted(), self.input.capacity() - self.input.len());
         if wanted <= READ_BYTES {
-            if !self.rewind() {
+            let is_tail = self.input.len() + wanted >= LARGE_REQUEST_BYTES && spare >= wanted.max(1);
+            if !is_tail && !self.rewind() {
                 self.grow(READ_BYTES).await;
             }
             return READ_BYTES_MAX;
@@ -179,16 +200,24 @@ impl Connection {
             || spare >= READ_BYTES / 8
     }
 
-    /// Makes room for `more` bytes. What is there is moved a little at a time.
+    /// Makes room for `more` bytes; for hardly more than the request, if they end a string that is most of a large one.
+    /// What is there is moved a little at a time.
     async fn grow(&mut self, more: usize) {
-        if self.input.len() < GROWN_BYTES {
+        let (come, wanted) = (self.input.len(), self.parser.wanted());
+        let known = come + wanted;
+        let ends_value =
+            more >= wanted && known >= LARGE_REQUEST_BYTES && self.parser.string_bytes() > known / 2;
+        if !ends_value && come < GROWN_BYTES {
             return self.input.reserve(more);
         }
-        let larger = BytesMut::with_capacity(self.input.len() + more.max(self.input.len()));
-        let old = std::mem::replace(&mut self.input, larger);
+        let tail = if self.parser.extent().1 > known { known / TAIL_PART } else { 0 };
+        let room = if ends_value { known + tail } else { come + more.max(come) };
+        let old = std::mem::replace(&mut self.input, BytesMut::with_capacity(room));
         for chunk in old.chunks(READ_BYTES_MAX) {
             self.input.extend_from_slice(chunk);
-            tokio::task::yield_now().await;
+            if chunk.len() == READ_BYTES_MAX {
+                tokio::task::yield_now().await;
+            }
         }
         self.node.discard([old.freeze()].into_iter().collect());
     }

@@ -20,6 +20,8 @@ const REST_PART: usize = 32;
 #[derive(Clone, Debug, Default)]
 pub struct Source {
     buffer: Bytes,
+    /// What a string keeps that shares the buffer, bytes.
+    room: usize,
     copies: Vec<(usize, Bytes)>,
 }
 
@@ -33,7 +35,14 @@ impl Source {
     /// A buffer that is an allocation of its own, or most of one.
     #[must_use]
     pub fn of(buffer: Bytes) -> Self {
-        Self { buffer, copies: Vec::new() }
+        let room = buffer.len();
+        Self::within(buffer, room)
+    }
+
+    /// A buffer that is a part of an allocation of `room` bytes.
+    #[must_use]
+    pub fn within(buffer: Bytes, room: usize) -> Self {
+        Self { buffer, room, copies: Vec::new() }
     }
 
     /// The buffer.
@@ -43,7 +52,7 @@ impl Source {
     }
 
     fn may_share(&self, length: usize) -> bool {
-        length >= HELD_BYTES_MIN && length + length / REST_PART >= self.buffer.len()
+        length >= HELD_BYTES_MIN && length + length / REST_PART >= self.room
     }
 
     /// Copies the long strings among `ranges` that may not share the buffer; other tasks get their turn meanwhile.
@@ -117,5 +126,6 @@ mod tests {
         assert!(is_in(&source.lend(some)) && !is_in(&source.lend(short)));
         assert_eq!(source.keep(b"from elsewhere"), "from elsewhere");
         assert_eq!(Source::none().keep(most), most);
+        assert!(!is_in(&Source::within(buffer.clone(), 2 * buffer.len()).keep(most)));
     }
 }

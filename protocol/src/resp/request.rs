@@ -181,6 +181,12 @@ impl RequestParser {
         (known, known.saturating_add((known / seen).saturating_mul(self.remaining - 1)))
     }
 
+    /// After [`Parsed::Incomplete`] inside a bulk string: its length, bytes. Otherwise zero.
+    #[must_use]
+    pub fn string_bytes(&self) -> usize {
+        if let Stage::Body(length) = self.stage { length } else { 0 }
+    }
+
     /// Forgets the request that it is in: the next call begins anew, wherever the caller wants.
     pub fn restart(&mut self) {
         self.stage = Stage::Start;

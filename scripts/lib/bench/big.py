@@ -55,6 +55,7 @@ def steps(client, count):
     yield "HGET of it", lambda: client.call("HGET", "big", "field")
     yield "RPUSH of such a value", lambda: client.call("RPUSH", "list", VALUE, "last")
     yield "LPOP of it", lambda: client.call("LPOP", "list")
+    yield "LPUSH and BLPOP of it", lambda: [client.call(*words) for words in (["LPUSH", "list", VALUE], ["BLPOP", "list", 1])]
     yield "SADD of such a value", lambda: client.call("SADD", "set", VALUE)
     yield "SPOP of it", lambda: client.call("SPOP", "set")
     yield "XADD of such a value", lambda: client.call("XADD", "stream", "*", "field", VALUE)

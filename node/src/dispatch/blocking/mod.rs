@@ -194,20 +194,20 @@ impl Batch {
 /// Runs a command that may wait; its reply is appended to `out`.
 ///
 /// Dropping it takes the command away from where it waits; one that was served at that moment is lost with its client.
-pub(super) async fn run(
+pub async fn run(
     node: &Arc<Node>,
     spec: &'static CommandSpec,
     args: &Args<'_>,
     caller: Caller,
     asker: &mut Asker<'_>,
-    out: &mut BytesMut,
+    out: &mut Rope,
 ) {
     let several = Several::of(spec, args, caller);
     if let Some(refusal) = several.as_ref().and_then(|_| several::refusal(node, spec, args, caller)) {
-        return refusal.copy_to(out);
+        return out.append(&refusal);
     }
     if several.as_ref().is_some_and(Several::is_too_wide) && may_wait(spec, args) {
-        return error(caller, TOO_MANY_SLOTS).copy_to(out);
+        return out.append(&error(caller, TOO_MANY_SLOTS));
     }
     let mut request = BytesMut::new();
     encode_request(&args.iter().collect::<Vec<_>>(), &mut request);
@@ -235,7 +235,7 @@ pub(super) async fn run(
     asker.session.written.extend(call.written.drain(..));
     asker.client.set_flag(Flag::Blocked, false);
     asker.client.set_blocked_bytes(0);
-    reply.copy_to(out);
+    out.append(&reply);
 }
 
 struct Blocking<'a> {

@@ -22,12 +22,11 @@ use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::ahead::{Next, WORTH_IT, short_requests};
 use crate::net::clients::Flag;
+use crate::net::large::LARGE_REQUEST_BYTES;
 use crate::net::measure::Measure;
 use crate::net::session::ReplyMode;
 use crate::store::HashPosition;
 
-/// A request of so many bytes is a batch of its own, and its buffer may be kept as the value in it.
-const LARGE_REQUEST_BYTES: usize = 1 << 20;
 /// So much done on partitions, or left as tasks, ends a batch: a command that asks every partition does it thousands of times.
 const BATCH_TASKS: usize = 2048;
 /// Reply bytes after which a batch takes no more commands.

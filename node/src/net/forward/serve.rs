@@ -17,7 +17,9 @@ use super::super::measure::{Measure, note_late};
 use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError, Tenure};
 use super::answers::encode_batch;
 use super::waiting::Parkings;
-use super::{CANCEL, GLANCE, GOODBYE, REPLIES, TOLD, WAITING, glance, write_or_add, write_piece};
+use super::{
+    CANCEL, FRAME_BYTES, GLANCE, GOODBYE, REPLIES, TOLD, WAITING, glance, write_or_add, write_piece,
+};
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::glance::Glancer;
 use crate::dispatch::{Batch, Caller, publish, short, track};
@@ -98,6 +100,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 for body in encode_batch(id, &batch) {
                     replies.send(body).await.map_err(|error| error.to_string())?;
                 }
+                batch.put_away(FRAME_BYTES);
                 spare = Some(batch);
                 continue;
             }

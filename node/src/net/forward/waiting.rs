@@ -145,6 +145,8 @@ impl Parkings {
             return Ok(());
         }
         let (token, tenure) = (Some((token, is_resumed)), Some(self.tenure.clone()));
+        // It may wait for any time, and its frame shares the buffer of all that came with it.
+        let body = Bytes::copy_from_slice(&body);
         let mut batch = blocking::begin(&desk.node, &desk.node.view(), &body, caller, token, tenure);
         if batch.wants_turn() {
             let (_stays, leaves) = oneshot::channel();

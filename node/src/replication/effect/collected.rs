@@ -12,6 +12,10 @@ use crate::store::keyspace::Place;
 use crate::store::position::HashRange;
 use crate::store::{Change, Classes, HashPosition, Notices, Source, ValueRef};
 
+/// Room for so many bytes of effects, and for so many of them, is kept for the next command.
+const KEPT_BYTES: usize = 16 << 10;
+const KEPT_ITEMS: usize = 512;
+
 /// Where one collected effect ends, and whom it is about.
 #[derive(Clone, Copy, Debug)]
 struct Item {
@@ -105,6 +109,16 @@ impl Effects {
         self.rope.clear();
         self.items.clear();
         self.notices.clear();
+    }
+
+    /// The command's effects were handed on: if they are long, they become garbage. The next command may be hours away, and
+    /// until then they would keep its values, also when those have left the store.
+    #[inline]
+    pub fn end(&mut self) {
+        if self.rope.len() > KEPT_BYTES || self.items.len() > KEPT_ITEMS {
+            self.items = SmallVec::new();
+            self.garbage.absorb(&mut std::mem::take(&mut self.rope).take_pieces().into_iter().collect());
+        }
     }
 
     /// What was removed and is too large to drop under the lock.
