@@ -150,6 +150,16 @@ fn connections_keep_nothing_of_large_values_that_are_gone() {
 }
 
 #[test]
+fn a_long_item_that_has_left_its_list_is_given_back_by_the_copy_too() {
+    let cluster = Cluster::start(2);
+    let resident_mib = || (resident_bytes(cluster.pid(0)) + resident_bytes(cluster.pid(1))) >> 20;
+    let (mut client, item, empty) = (cluster.client(0), vec![b'i'; 64 << 20], resident_mib());
+    assert_eq!(client.call_bytes(&[b"RPUSH", b"list", &item, b"last"]).expect("RPUSH").integer(), Some(2));
+    assert_eq!(client.call("LPOP list").expect("LPOP").text().len(), item.len());
+    wait::so("memory is given back", || resident_mib() < empty + 40);
+}
+
+#[test]
 fn a_value_does_not_keep_the_buffer_of_a_longer_request_before_it() {
     let cluster = Cluster::start(1);
     let (mut client, value) = (cluster.client(0), vec![b'v'; 4 << 20]);

@@ -23,9 +23,11 @@ use crate::command::string::REPLY_TOO_LARGE;
 const ARGUMENTS_MAX: usize = 1024;
 /// The same for `MGET` while it is not known how long values are.
 const FIRST_READ_MAX: usize = 256;
+/// Keys of the first slice of an `MGET`, which tells: one more slice costs little beside the others.
+const PROBE_KEYS: usize = 64;
 /// Bytes after which a slice ends, unless it is one key and its value; and bytes that are copied for its reply, as far as
 /// the slice before tells.
-const SLICE_BYTES: usize = 1 << 20;
+const SLICE_BYTES: usize = 512 << 10;
 /// Bytes copied into a slice before other tasks of the thread get their turn.
 const COPY_BYTES: usize = 1 << 20;
 
@@ -90,8 +92,7 @@ impl Slices {
             spec,
             width,
             next: 1,
-            // One more slice costs little beside the others.
-            stride: Stride(stride.0.min(FIRST_READ_MAX)),
+            stride: Stride(stride.0.min(PROBE_KEYS)),
             keys: 0,
             total: (args.len() - 1) / width,
             sum: 0,
@@ -240,7 +241,7 @@ mod tests {
             format!("*{}\r\n{}", keys.len(), value.repeat(keys.len()))
         };
         assert!(run("mget", 400, listed).await == Some(format!("*400\r\n{}", value.repeat(400))));
-        assert_eq!(counts, [256, 65, 65, 14]);
+        assert_eq!(counts, [[64].as_slice(), &[32; 10], &[16]].concat());
     }
 
     #[tokio::test]

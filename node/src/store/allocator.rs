@@ -14,6 +14,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_option_use_numa_nodes};
 use mimalloc::MiMalloc;
 
+pub use self::space::{give_back, is_much_left};
 use super::near::LINE_BYTES;
 
 /// How long free pages are kept, ms. The crate has no name for this option, which comes before one that it names.

@@ -17,6 +17,7 @@ use rustix::mm::{Advice, MapFlags, MprotectFlags, ProtFlags, madvise, mmap_anony
 use rustix::param::page_size;
 
 use super::extents::{Extents, Kind, Spare, Unit};
+use crate::executor::worker;
 
 /// What is taken is a multiple of that, and begins at one.
 pub const UNIT_BYTES: usize = 1 << 10;
@@ -33,6 +34,8 @@ const KEPT_BYTES_MIN: usize = 4 << 20;
 const KEPT_PART_PRESSING: usize = 96;
 /// So much of an extent is given back at once, if it is as long.
 const GIVEN_BYTES_MIN: usize = 256 << 10;
+/// A worker gives back so much at most, which takes a millisecond. More is left to another thread.
+const WORKER_BYTES_MAX: usize = 8 << 20;
 
 /// Where the space begins, once it is reserved, and its bytes; what is known of its units lies before it.
 static BEGIN: AtomicPtr<u8> = AtomicPtr::new(ptr::null_mut());
@@ -41,6 +44,8 @@ static EXTENTS: Mutex<Extents<'static>> = Mutex::new(Extents::new());
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
 /// Memory is short.
 static IS_PRESSING: AtomicBool = AtomicBool::new(false);
+/// A worker has left free memory for [`give_back`].
+static IS_LEFT: AtomicBool = AtomicBool::new(false);
 
 fn lock() -> MutexGuard<'static, Extents<'static>> {
     EXTENTS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -133,6 +138,16 @@ pub fn keep_less(is_pressing: bool) {
     }
 }
 
+/// Has a worker left more free memory than it may give to the system, since this was asked last?
+pub fn is_much_left() -> bool {
+    IS_LEFT.swap(false, Relaxed)
+}
+
+/// Gives it to the system: a millisecond for every 10 MB.
+pub fn give_back() {
+    keep_little(lock());
+}
+
 /// Gives free memory to the system, if there is much.
 fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
     loop {
@@ -143,6 +158,9 @@ fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
             (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES)
         };
         let Some(excess) = extents.used().checked_sub(kept).filter(|excess| *excess > 0) else { return };
+        if excess > WORKER_BYTES_MAX / UNIT_BYTES && worker().is_some() {
+            return IS_LEFT.store(true, Relaxed);
+        }
         let most = excess.max(GIVEN_BYTES_MIN / UNIT_BYTES) as u32;
         let Some(spare) = extents.spare(most, excess > kept) else { return };
         // It is nobody's meanwhile.

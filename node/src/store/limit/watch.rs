@@ -118,6 +118,9 @@ impl Watch {
         }
         self.pages.follow(data, allocator::long_bytes(), resident, node.live.maxmemory());
         allocator::purge_soon(is_swollen);
+        if allocator::is_much_left() {
+            node.executor().spawn_aside(async { allocator::give_back() });
+        }
         let over = resident.saturating_sub(self.held + node.limit.base.load(Relaxed) + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
         // It takes up to a millisecond for each GiB of data.
