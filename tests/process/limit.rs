@@ -235,7 +235,7 @@ fn clients_that_read_nothing_are_closed_and_no_key_goes_for_them() {
     let push: Vec<&[u8]> = [&b"RPUSH"[..], b"list"].into_iter().chain((0..2000).map(|_| &item[..])).collect();
     assert_eq!(client.call_bytes(&push).expect("RPUSH").integer(), Some(2000));
     // By what is resident: the node has yet to learn what its allocator loses, and keys may go for that.
-    while client.figure("used_memory_rss") < limit / 8 * 7 {
+    while client.figure("used_memory_rss").max(client.figure("used_memory")) < limit / 8 * 7 {
         let mark = client.figure("used_memory");
         assert!(fill(client, &format!("k{mark}"), 500, &[]).is_empty());
     }

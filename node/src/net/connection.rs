@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec};
+use korum_protocol::resp::Args;
 use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
@@ -208,7 +209,7 @@ impl Connection {
                 let request = self.take_request(length);
                 // It may wait for any time.
                 self.end_turn();
-                Box::pin(self.run_alone(spec, request.buffer())).await?;
+                Box::pin(self.run_alone(spec, request.buffer())).await;
                 used += length;
             }
             After::Large(spec, length) => {
@@ -325,14 +326,9 @@ impl Connection {
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
     }
 
-    async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) -> io::Result<()> {
+    async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) {
         let mut parser = RequestParser::unlimited();
         let args = parser.whole(request).expect("a request that was parsed before");
-        let waits = spec.id == CommandId::Wait || blocking::may_wait(spec, &args);
-        if waits && !self.output.is_empty() {
-            // Its client may need the replies before it to end the wait.
-            self.write().await?;
-        }
         let (caller, start) =
             (self.session.caller(self.node.config().cluster.consistency), self.output.mark());
         self.announce(spec, &args, caller);
@@ -342,6 +338,7 @@ impl Connection {
         let began = self.node.clock().now();
         client.touch(began, spec.full_name);
         let measure = alone::is_work(spec).then(|| Measure::begin(&self.node, spec, &args));
+        let waits = waits_for_others(spec, &args);
         let mut asker = Asker { session: &mut self.session, client };
         let mut has_closed = false;
         let is_left = async {
@@ -383,8 +380,12 @@ impl Connection {
             self.output.truncate(start);
         }
         self.session.closing |= is_gone;
-        Ok(())
     }
+}
+
+/// May the command wait for as long as its client says?
+fn waits_for_others(spec: &CommandSpec, args: &Args<'_>) -> bool {
+    spec.id == CommandId::Wait || blocking::may_wait(spec, args)
 }
 
 /// Returns when the other side has closed. What it sends before that stays unread.

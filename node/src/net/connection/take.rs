@@ -12,7 +12,7 @@ use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::relay::{Relay, Written};
-use super::{After, Connection, Taken};
+use super::{After, Connection, Taken, waits_for_others};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
@@ -246,6 +246,8 @@ impl Connection {
                 Fate::Run(Some(spec.full_name))
             }
             Ok(spec) if self.batch.ends_before(spec) => Fate::Left(After::Continue),
+            // The replies before it are written first: its client may need them to end the wait.
+            Ok(spec) if waits_for_others(spec, args) && !self.batch.is_empty() => Fate::Left(After::Continue),
             Ok(spec)
                 if alone::runs_alone(spec, args)
                     || blocking::runs_alone(spec, args, caller)

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::{Buf, Bytes};
 use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::PartitionId;
+use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
 use tokio::sync::{mpsc, oneshot};
 
@@ -145,8 +146,8 @@ impl Parkings {
             return Ok(());
         }
         let (token, tenure) = (Some((token, is_resumed)), Some(self.tenure.clone()));
-        // It may wait for any time, and its frame shares the buffer of all that came with it.
-        let body = Bytes::copy_from_slice(&body);
+        // It may wait for any time, and a frame that was not cut shares the buffer of all that came with it.
+        let body = if body.len() > PIECE_BYTES { body } else { Bytes::copy_from_slice(&body) };
         let mut batch = blocking::begin(&desk.node, &desk.node.view(), &body, caller, token, tenure);
         if batch.wants_turn() {
             let (_stays, leaves) = oneshot::channel();

@@ -34,7 +34,7 @@ const KEPT_BYTES_MIN: usize = 4 << 20;
 const KEPT_PART_PRESSING: usize = 96;
 /// So much of an extent is given back at once, if it is as long.
 const GIVEN_BYTES_MIN: usize = 256 << 10;
-/// A worker gives back so much at most, which takes a millisecond. More is left to another thread.
+/// Where more is to be given back than this, which takes a millisecond, a worker leaves all of it to another thread.
 const WORKER_BYTES_MAX: usize = 8 << 20;
 
 /// Where the space begins, once it is reserved, and its bytes; what is known of its units lies before it.

@@ -33,7 +33,7 @@ pub(super) struct Swell {
 }
 
 impl Swell {
-    /// So many bytes are resident.
+    /// So many bytes are resident, or reserved for buffers.
     pub(super) fn note(&self, resident: u64, limit: u64, now: Tick) {
         self.rest.store(resident.saturating_sub(long_bytes()), Relaxed);
         if now.since(Tick(self.since.load(Relaxed))) >= 2 * PATIENCE {

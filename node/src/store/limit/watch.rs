@@ -119,6 +119,7 @@ impl Watch {
         self.pages.follow(data, allocator::long_bytes(), resident, node.live.maxmemory());
         allocator::purge_soon(is_swollen);
         if allocator::is_much_left() {
+            // It ends by itself, and holds nothing of the node.
             node.executor().spawn_aside(async { allocator::give_back() });
         }
         let over = resident.saturating_sub(self.held + node.limit.base.load(Relaxed) + data);
