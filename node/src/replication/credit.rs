@@ -1,4 +1,4 @@
-//! How much of large writes may be under way to a replica.
+//! How much of writes may be under way to a replica.
 //!
 //! For: what it has granted, against what was sent and is not acknowledged. A replica takes whatever arrives, and its word
 //! that it is full comes too late for that: so it says beforehand how much it can take.
@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 /// What may be under way however little is granted, bytes: several of the shortest large writes.
 const BYTES_MIN: u64 = 1 << 20;
 
-/// Of one link.
+/// Of one kind of writes on one link.
 #[derive(Default)]
 pub struct Credit {
     /// The replica's last word, bytes; `None` is no bound.
     granted: Option<u64>,
-    /// Positions in the large lane, ascending, with the bytes of each.
+    /// Positions in their lane, ascending, with the bytes of each.
     under_way: VecDeque<(u64, u64)>,
     bytes: u64,
     /// A write was turned away, and there has been no room since.
@@ -45,7 +45,12 @@ impl Credit {
     }
 
     fn is_open(&self) -> bool {
-        self.granted.is_none_or(|granted| self.bytes < granted.max(BYTES_MIN))
+        self.is_open_beside(0)
+    }
+
+    /// Is some left beside so many bytes that are not spent yet?
+    pub fn is_open_beside(&self, bytes: u64) -> bool {
+        self.granted.is_none_or(|granted| self.bytes + bytes < granted.max(BYTES_MIN))
     }
 }
 

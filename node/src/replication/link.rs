@@ -71,6 +71,8 @@ pub struct Place {
 #[derive(Default)]
 struct Track {
     pending: AtomicU64,
+    /// Short writes have used up their credit in it.
+    is_spent: AtomicBool,
     taken: AtomicU64,
     acknowledged: AtomicU64,
     waiters: Mutex<BTreeMap<(u64, u64), oneshot::Sender<()>>>,
@@ -163,7 +165,9 @@ impl Link {
         let place = match frame {
             Some(frame) => outbox.append_frame(message.partition, frame, self.is_broken()),
             None if outbox.follows_large(message.partition, self.acknowledged().large) => {
-                outbox.append_large(message, self.is_broken())
+                let place = outbox.append_large(message, self.is_broken());
+                outbox.followers_credit.spend(place.position, message.size() as u64);
+                place
             }
             None => outbox.append_small(message, self.is_broken()),
         };
@@ -181,6 +185,9 @@ impl Link {
     fn note_pending(&self, outbox: &Outbox) {
         self.small.pending.store(outbox.bytes(Lane::Small) as u64, Ordering::Relaxed);
         self.large.pending.store(outbox.bytes(Lane::Large) as u64, Ordering::Relaxed);
+        let has_credit = outbox.small_credit.is_open_beside(outbox.bytes(Lane::Small) as u64);
+        self.small.is_spent.store(!has_credit, Ordering::Relaxed);
+        self.large.is_spent.store(!outbox.followers_credit.is_open_beside(0), Ordering::Relaxed);
     }
 
     /// Waits until something was appended since [`Self::try_take`] last found nothing. One task only takes.
@@ -192,6 +199,7 @@ impl Link {
     pub fn try_take(&self) -> Option<(u64, Rope)> {
         let mut outbox = lock(&self.outbox);
         let (last, frame) = outbox.take_small()?;
+        outbox.small_credit.spend(last, frame.len() as u64);
         self.note_pending(&outbox);
         self.small.taken.store(last, Ordering::Release);
         Some((last, frame))
@@ -237,6 +245,12 @@ impl Link {
         self.pending_in(lane) >= OUTBOX_BYTES_MAX
     }
 
+    /// May a short write go to a lane? It is not full, and has credit.
+    #[must_use]
+    pub fn takes_write(&self, lane: Lane) -> bool {
+        !self.is_full(lane) && !self.track(lane).is_spent.load(Ordering::Relaxed)
+    }
+
     /// A lane holds far more than writes that wait for room bring. One value does not count, however large: else a
     /// stream that comes to it would begin again and again.
     #[must_use]
@@ -253,9 +267,16 @@ impl Link {
         lock(&self.outbox).credit.ask()
     }
 
-    /// The peer grants so many bytes beyond what it has acknowledged. True if writes that wait may go on.
-    pub fn grant(&self, credit: Option<u64>) -> bool {
-        lock(&self.outbox).credit.renew(self.acknowledged().large, credit)
+    /// The peer grants so many bytes beyond what it has acknowledged. Short writes wait here as copies, so they get no more
+    /// than this node can spare itself (`own`). True if writes that wait may go on.
+    pub fn grant(&self, credit: Option<u64>, own: Option<u64>) -> bool {
+        let (mut outbox, Acknowledged { small, large }) = (lock(&self.outbox), self.acknowledged());
+        let is_spent = || [&self.small, &self.large].map(|track| track.is_spent.load(Ordering::Relaxed));
+        let (was_spent, short) = (is_spent(), credit.into_iter().chain(own).min());
+        outbox.small_credit.renew(small, short);
+        outbox.followers_credit.renew(large, short);
+        self.note_pending(&outbox);
+        outbox.credit.renew(large, credit) || is_spent() != was_spent
     }
 
     /// The lane that a small message goes to whose partition's last one is at `sent`.

@@ -132,6 +132,33 @@ fn a_large_message_waits_for_the_small_ones_before_it_and_for_no_others() {
 }
 
 #[test]
+fn short_writes_wait_for_credit_until_enough_is_acknowledged() {
+    let (link, granted) = (link(), 2 << 20);
+    for (credit, own) in [(Some(granted), None), (None, Some(granted)), (Some(9 * granted), Some(granted))] {
+        link.grant(credit, own);
+        let count =
+            (0..).take_while(|_| link.takes_write(Lane::Small)).map(|_| append(&link, 7, 100_000)).count();
+        assert_eq!(count, 21);
+        let (last, _) = std::iter::from_fn(|| link.try_take()).last().unwrap();
+        assert!(
+            !link.takes_write(Lane::Small) && !link.is_full(Lane::Small) && link.takes_write(Lane::Large)
+        );
+        link.acknowledge(small(last)).unwrap();
+        assert!(link.grant(credit, own) && link.takes_write(Lane::Small));
+    }
+}
+
+#[test]
+fn short_writes_behind_a_large_one_have_a_credit_of_their_own() {
+    let link = link();
+    link.grant(Some(0), None);
+    append(&link, 7, 8 << 20);
+    let count =
+        (0..).take_while(|_| link.takes_write(Lane::Large)).map(|_| append(&link, 7, 100_000)).count();
+    assert!(count == 11 && link.takes_write(Lane::Small), "{count}");
+}
+
+#[test]
 fn a_lane_that_is_full_leaves_the_other_free() {
     let link = link();
     append(&link, 7, OUTBOX_BYTES_MAX);

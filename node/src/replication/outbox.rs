@@ -32,7 +32,12 @@ pub(super) struct Outbox {
     large_last: u64,
     /// Partitions whose last message went to the large lane, with its position there.
     in_large: HashMap<PartitionId, u64>,
+    /// Of large writes.
     pub credit: Credit,
+    /// Of the frames that were taken from the small lane.
+    pub small_credit: Credit,
+    /// Of short writes that follow others in the large lane.
+    pub followers_credit: Credit,
 }
 
 /// A frame of the large lane.

@@ -13,7 +13,7 @@ use korum_protocol::rope::Rope;
 use super::copies::{Copies, PeerCopy, Stage};
 use super::effect::{Effect, Effects};
 use super::history::History;
-use super::link::{Link, Place};
+use super::link::{Lane, Link, Place};
 use super::message::{Body, Compared, Message, SERVICE_BYTES, Standing};
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
@@ -94,9 +94,20 @@ impl Primary {
     /// reads need to know that nothing unacknowledged can be seen, or what to wait for.
     #[must_use]
     pub fn admits(&self, is_write: bool) -> Admission {
+        self.admits_with(is_write, Link::takes_write)
+    }
+
+    /// The same for eviction and expiry, which make room, and so need no credit.
+    #[must_use]
+    pub fn admits_removal(&self) -> Admission {
+        self.admits_with(true, |link, lane| !link.is_full(lane))
+    }
+
+    #[inline]
+    fn admits_with(&self, is_write: bool, has_room: impl Fn(&Link, Lane) -> bool) -> Admission {
         let is_ready = |copy: &PeerCopy| match &copy.stage {
             Stage::Live { link, sent, .. } if !link.is_broken() => {
-                !is_write || !link.is_full(link.lane_after(*sent))
+                !is_write || has_room(link, link.lane_after(*sent))
             }
             Stage::Live { link, sent, .. } => !is_write && link.has_acknowledged(*sent),
             Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } | Stage::Streaming { .. } => {

@@ -266,7 +266,7 @@ impl Node {
         Some(Shortage { bytes, is_pressing: excess.is_pressing() })
     }
 
-    /// Bytes of large writes that each primary may have under way to this node; `None` without a limit.
+    /// Bytes of writes that each primary may have under way to this node; `None` without a limit.
     #[must_use]
     pub fn credit(&self) -> Option<u64> {
         let limit = Some(self.live.maxmemory()).filter(|&limit| limit > 0)?;

@@ -96,6 +96,11 @@ fn writers_of_large_values_that_wait_for_no_replica_keep_to_its_credit() {
     outrun_a_replica(500_000, "async");
 }
 
+#[test]
+fn so_do_writers_of_values_that_are_not_large() {
+    outrun_a_replica(100_000, "async");
+}
+
 fn outrun_a_replica(value_bytes: usize, consistency: &str) {
     const LIMIT: u64 = 64 << 20;
     let flags = ["--maxmemory-policy", "allkeys-lru", "--replication", "2", "--consistency", consistency];
