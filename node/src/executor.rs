@@ -105,6 +105,11 @@ pub async fn blocking<T>(work: impl FnOnce() -> T) -> Result<T, tokio::task::Joi
     Ok(work())
 }
 
+/// Runs `work` where [`blocking`] does if it `is_long`, and else here and now.
+pub async fn aside_if<T: Send + 'static>(is_long: bool, work: impl FnOnce() -> T + Send + 'static) -> T {
+    if is_long { blocking(work).await.expect("that thread ends only with this one") } else { work() }
+}
+
 /// Drops what may be large where [`blocking`] runs; for those that have no node, and so no janitor.
 pub fn drop_aside(value: impl Send + 'static) {
     if let Ok(runtime) = Handle::try_current() {

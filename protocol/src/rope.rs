@@ -144,6 +144,11 @@ impl Rope {
         self.append_part(other, Mark::default(), other.mark());
     }
 
+    /// The same, where long rows of its copied bytes are held from then on.
+    pub fn absorb(&mut self, mut other: Self) {
+        other.take_pieces().into_iter().for_each(|piece| self.push(piece));
+    }
+
     /// Appends what stands between two marks of another rope.
     pub fn append_part(&mut self, other: &Self, from: Mark, until: Mark) {
         let mut at = from.bytes;

@@ -27,6 +27,7 @@ mod kill;
 mod large;
 mod lengthy;
 mod limit;
+mod long_units;
 mod meet;
 mod memory;
 mod notable;

@@ -4,17 +4,14 @@
 //! partition that keeps them; the replies of `FUNCTION LIST`, `STATS` and `DUMP`.
 //! Not here: the interpreter (`script::vm`), where a function runs and who is told of a change (`dispatch::functions`).
 
-use bytes::{Bytes, BytesMut};
 use korum_protocol::command::glob;
 use korum_protocol::id::Epoch;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::decode::encode_header;
 use korum_protocol::resp::{Args, ReplyWriter};
 use rand::Rng;
 
 use super::args::integer;
 use super::key::rdb;
-use super::unit::put_bulks;
 use super::{Call, SYNTAX_ERROR};
 use crate::env::Tick;
 use crate::script::functions::Known;
@@ -83,19 +80,6 @@ pub fn count_keys(args: &Args<'_>) -> Result<usize, &'static str> {
         return Err("ERR Number of keys can't be greater than number of args");
     }
     Ok(count)
-}
-
-/// The request that calls a function on the partition of a slot: `KORUM FCALL slot function numkeys …`, whose last
-/// arguments are those of `args` from the function's name on.
-#[must_use]
-pub fn call_request(slot: u16, args: &Args<'_>, reads_only: bool) -> Bytes {
-    let slot = slot.to_string();
-    let name: &[u8] = if reads_only { b"FCALL-RO" } else { b"FCALL" };
-    let mut request = BytesMut::with_capacity(args.bytes() + 32 * args.len() + 64);
-    encode_header(b'*', args.len() + 2, &mut request);
-    put_bulks([b"KORUM", name, slot.as_bytes()].into_iter(), &mut request);
-    put_bulks(args.tail(1).iter(), &mut request);
-    request.freeze()
 }
 
 /// `KORUM FCALL slot function numkeys key … argument …`

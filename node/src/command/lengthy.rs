@@ -7,6 +7,7 @@
 //! A command that is wrongly taken for lengthy waits for another thread, and ends its pipeline's batch: some tens of
 //! microseconds. Times are nanoseconds, as measured in collections of a million items, to within a factor of two.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
@@ -19,10 +20,12 @@ use super::unit::Unit;
 use super::{Names, geo, list, sorted_set, stream};
 use crate::script::cache::{digest, parse_hex};
 use crate::script::reputation::{Name, Reputation};
-use crate::store::{Keyspace, ListRef, ValueRef, integer};
+use crate::store::{Keyspace, ListRef, Source, ValueRef, integer};
 
 /// What takes so long is lengthy.
 pub const LENGTHY: Duration = Duration::from_millis(2);
+/// So many bytes take as long to copy.
+pub const LENGTHY_BYTES: usize = LENGTHY.as_nanos() as usize;
 /// To compare an item of a list. A byte that is copied into fresh memory takes 1.
 const COMPARED: usize = 10;
 /// To find, answer, add or remove an item.
@@ -37,6 +40,8 @@ const SHARED_TIMES: u32 = 40;
 const PARTITION_BYTES_MIN: usize = 64 << 10;
 /// Nor are those of `MGET`, unless they would take so many bytes if they were like the partition's average.
 const KEYS_BYTES_MIN: usize = 1 << 20;
+/// A request to a partition that is shorter has no pattern that takes long, bytes.
+const PATTERN_BYTES_MIN: usize = 128;
 
 /// What the time of a command grows with; a number is the time for each.
 #[derive(Clone, Copy)]
@@ -63,9 +68,11 @@ enum Cost {
     Carried,
     /// The string that it changes, as far as that has to be copied or made.
     Edit,
+    /// The keys of its partition, and a long pattern that may be tried at each place of them.
+    Pattern,
     /// The values that it meets in its partition, at worst all.
     Partition,
-    /// Its arguments, and whatever made it take long before.
+    /// Its arguments, whatever made it take long before, and large keys until it was quick with such.
     Script,
     /// What its commands' time grows with.
     Unit,
@@ -95,13 +102,14 @@ impl Cost {
             ZInterStore => Self::Common(ORDERED),
             SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XGroupDestroy
             | XGroupDelConsumer | GeoSearchStore => Self::Items(ITEM),
-            ZPopMin | ZPopMax | ZMPop | BzMPop | ZRemRangeByRank | ZRemRangeByScore | ZRemRangeByLex
-            | ZRangeStore | XReadGroup | XAutoClaim => Self::Items(ORDERED),
+            ZPopMin | ZPopMax | BzPopMin | BzPopMax | ZMPop | BzMPop | ZRemRangeByRank | ZRemRangeByScore
+            | ZRemRangeByLex | ZRangeStore | XReadGroup | XAutoClaim => Self::Items(ORDERED),
             LPos | LRem | LInsert => Self::Search,
             Rename | RenameNx | Move | Copy => Self::Carried,
             Append | SetRange | SetBit | BitField => Self::Edit,
             Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo | KorumEval | KorumEvalRo | KorumFCall
             | KorumFCallRo => Self::Script,
+            KorumPart => Self::Pattern,
             KorumExport => Self::Partition,
             KorumExec | KorumExecRo => Self::Unit,
             _ => return None,
@@ -144,13 +152,32 @@ pub struct Prospect<'a> {
 
 impl Prospect<'_> {
     /// How long it will have the partition; nothing for those that are always quick. Changes nothing; a command that
-    /// will be refused may be given any time.
+    /// will be refused may be given any time. Its arguments may be parts of `source`.
     #[must_use]
     #[inline]
-    pub fn time(&self) -> Duration {
+    pub fn time(&self, source: &Source) -> Duration {
         let id = self.spec.id;
         let cost = Cost::of(id).or_else(|| self.answers_under_the_lock().then(|| Cost::of_answer(id))?);
-        cost.map_or(Duration::ZERO, |cost| self.time_of(cost))
+        cost.map_or(Duration::ZERO, |cost| self.time_of(cost)).max(self.time_of_arguments(source))
+    }
+
+    /// Whatever else it does: to look at long arguments, or copy them. Values that are held on to take no time.
+    #[inline]
+    fn time_of_arguments(&self, source: &Source) -> Duration {
+        use CommandId::*;
+        let bytes = self.args.bytes();
+        if bytes < LENGTHY_BYTES {
+            return Duration::ZERO;
+        }
+        let (first, step) = match self.spec.id {
+            Set | SetNx | GetSet | MSet | MSetNx => (2, 2),
+            SetEx | PSetEx | LSet | HSet | HMSet | HSetNx => (3, 2),
+            LPush | RPush | LPushX | RPushX => (2, 1),
+            _ => (self.args.len(), 1),
+        };
+        let values = self.args.iter().skip(first).step_by(step);
+        let held: usize = values.filter_map(|value| source.kept(value)).map(|value| value.len()).sum();
+        Duration::from_nanos((bytes - held) as u64)
     }
 
     /// The same as a part of a transaction or a script, where no answer is written later.
@@ -235,11 +262,18 @@ impl Prospect<'_> {
                 args.bytes()
                     + self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(self.spec.id, args, len))
             }
+            Cost::Pattern if args.bytes() < PATTERN_BYTES_MIN => 0,
+            Cost::Pattern => args.bytes().saturating_mul(self.keyspace.table_bytes()),
             Cost::Partition => self.keyspace.table_bytes(),
             Cost::Script => {
-                let (given, lengthy) = (args.len() * ITEM + args.bytes(), LENGTHY.as_nanos() as usize);
-                let has_been = || self.script().is_some_and(|name| self.reputation.is_lengthy(name));
-                if given < lengthy && has_been() { lengthy } else { given }
+                let given = args.len() * ITEM + args.bytes();
+                let has_large_keys = || {
+                    let values = self.keys_of_script().filter_map(|at| self.value(at));
+                    values.map(|value| whole(value, ITEM)).sum::<usize>() >= LENGTHY_BYTES
+                };
+                let may_be =
+                    || self.script().is_some_and(|name| self.reputation.is_lengthy(name, has_large_keys));
+                if given < LENGTHY_BYTES && may_be() { LENGTHY_BYTES } else { given }
             }
             Cost::Unit => Unit::read(*args).map_or(0, |unit| self.nanos_of(unit)),
         }
@@ -247,7 +281,10 @@ impl Prospect<'_> {
 
     /// Each command is judged by the keys as they are before the first.
     fn nanos_of(&self, unit: Unit<'_>) -> usize {
-        let mut sum = self.args.len() * ITEM;
+        let mut sum = self.args.len() * ITEM + self.args.bytes();
+        if sum >= LENGTHY_BYTES {
+            return sum;
+        }
         unit.foresee(self.names, |spec, args, names| {
             let time = Prospect { spec, args, names, ..*self }.time_nested();
             sum = sum.saturating_add(time.as_nanos().try_into().unwrap_or(usize::MAX));
@@ -266,6 +303,18 @@ impl Prospect<'_> {
             FCall | FCallRo => Some(Name::of_function(&self.args[1])),
             _ => Some(Name::of_function(&self.args[3])),
         }
+    }
+
+    /// The arguments at which a script's keys stand.
+    fn keys_of_script(&self) -> Range<usize> {
+        use CommandId::*;
+        let at = match self.spec.id {
+            KorumEval | KorumEvalRo => 5,
+            KorumFCall | KorumFCallRo => 4,
+            _ => 2,
+        };
+        let count = self.args.get(at).and_then(integer::parse).and_then(|count| usize::try_from(count).ok());
+        at + 1..(at + 1).saturating_add(count.unwrap_or(0)).min(self.args.len())
     }
 
     /// How many items it takes, or answers with, of the value of the key at an argument.
@@ -292,6 +341,7 @@ impl Prospect<'_> {
             (LMPop | BlMPop | ZMPop | BzMPop | HScan | SScan | ZScan | XAutoClaim, _) => {
                 count(option("count"), 1).min(value.items())
             }
+            (BzPopMin | BzPopMax, _) => 1,
             (LRange, _) => {
                 number(2).zip(number(3)).map_or(0, |(start, stop)| list::range(start, stop, value.items()).1)
             }

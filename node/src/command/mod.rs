@@ -81,7 +81,7 @@ pub(crate) mod testing;
 use later::Reading;
 
 pub use later::Later;
-pub use lengthy::{LENGTHY, Prospect, search_nanos};
+pub use lengthy::{LENGTHY, LENGTHY_BYTES, Prospect, search_nanos};
 pub use looks::Looks;
 pub use names::Names;
 
@@ -325,7 +325,7 @@ impl Edit<'_, '_> {
         }
         change.held(self.source, |change| {
             self.open.change(&change);
-            self.effects.change(self.place, change);
+            self.effects.change_from(self.place, change, self.source);
         });
     }
 }

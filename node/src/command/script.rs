@@ -3,17 +3,15 @@
 //! For: reading the arguments and running the script; what nodes ask each other of scripts.
 //! Not here: the interpreter (`script`), where a script runs (`dispatch::scripts`).
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use korum_protocol::command::CommandId;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::decode::encode_header;
 use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::args::{NOT_AN_INTEGER, integer};
-use super::unit::put_bulks;
 use super::{Call, SYNTAX_ERROR};
-use crate::script::cache::{hex, parse_hex};
-use crate::script::{Digest, Scripts, digest, vm};
+use crate::script::cache::parse_hex;
+use crate::script::{Scripts, digest, vm};
 
 /// The answer to a digest that nobody knows.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
@@ -29,19 +27,6 @@ pub fn count_keys(args: &Args<'_>) -> Result<usize, &'static str> {
         return Err("ERR Number of keys can't be greater than number of args");
     }
     Ok(count)
-}
-
-/// The request that runs a script on the partition of a slot: `KORUM EVAL slot digest script numkeys …`, whose last
-/// arguments are those of `args` from the number of keys on.
-#[must_use]
-pub fn eval_request(slot: u16, script: &Digest, source: &[u8], args: &Args<'_>, reads_only: bool) -> Bytes {
-    let (slot, script) = (slot.to_string(), hex(script));
-    let name: &[u8] = if reads_only { b"EVAL-RO" } else { b"EVAL" };
-    let mut request = BytesMut::with_capacity(args.bytes() + source.len() + 32 * args.len() + 128);
-    encode_header(b'*', args.len() + 3, &mut request);
-    put_bulks([b"KORUM", name, slot.as_bytes(), script.as_bytes(), source].into_iter(), &mut request);
-    put_bulks(args.tail(2).iter(), &mut request);
-    request.freeze()
 }
 
 /// `KORUM EVAL slot digest script numkeys key … argument …`

@@ -66,9 +66,9 @@ impl Room {
     fn exec(&mut self, watched: &[Watched], lines: &[&str]) -> String {
         let mut writer = UnitWriter::default();
         for line in lines {
-            writer.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+            writer.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>(), &Source::none());
         }
-        self.run(CommandId::KorumExec, &writer.finish(0, watched, false))
+        self.run(CommandId::KorumExec, &writer.finish(0, watched, false).flat())
     }
 
     fn watch(&mut self, key: &str) -> Watched {

@@ -14,8 +14,10 @@ use korum_protocol::command::{CommandId, CommandSpec, resolve};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::{encode_header, encode_request};
+use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
 use super::Names;
+use crate::store::Source;
 
 /// Arguments before the watched keys.
 const PREFIX: usize = 4;
@@ -38,27 +40,27 @@ pub struct Watched {
 pub struct UnitWriter {
     counts: Vec<u32>,
     arguments: usize,
-    body: BytesMut,
+    body: Rope,
 }
 
 impl UnitWriter {
-    /// Appends a command of so many arguments, which are in `bulks` as bulk strings.
-    pub fn push(&mut self, arguments: usize, bulks: &[u8]) {
-        self.counts.push(arguments as u32);
-        self.arguments += arguments;
-        self.body.extend_from_slice(bulks);
+    /// Appends commands of so many arguments each, which `put` appends as bulk strings.
+    pub fn push(&mut self, counts: impl IntoIterator<Item = usize>, put: impl FnOnce(&mut Rope)) {
+        for count in counts {
+            self.counts.push(count as u32);
+            self.arguments += count;
+        }
+        put(&mut self.body);
     }
 
-    /// Appends a command.
-    pub fn push_words(&mut self, words: &[&[u8]]) {
-        let mut bulks = BytesMut::new();
-        put_bulks(words.iter().copied(), &mut bulks);
-        self.push(words.len(), &bulks);
+    /// Appends a command, whose words may be parts of `source`.
+    pub fn push_words(&mut self, words: &[&[u8]], source: &Source) {
+        self.push([words.len()], |body| put_bulks(words.iter().copied(), source, body));
     }
 
     /// The whole request. `reads_only`: none of the commands writes.
     #[must_use]
-    pub fn finish(self, slot: u16, watched: &[Watched], reads_only: bool) -> Bytes {
+    pub fn finish(self, slot: u16, watched: &[Watched], reads_only: bool) -> Rope {
         let mut head = BytesMut::with_capacity(4 + WATCHED_BYTES * watched.len() + 4 * self.counts.len());
         head.put_u32(watched.len() as u32);
         for key in watched {
@@ -68,12 +70,13 @@ impl UnitWriter {
         }
         self.counts.iter().for_each(|&count| head.put_u32(count));
         let name: &[u8] = if reads_only { b"EXEC-RO" } else { b"EXEC" };
-        let mut request = BytesMut::with_capacity(self.body.len() + head.len() + 64 + 32 * watched.len());
-        encode_header(b'*', PREFIX + watched.len() + self.arguments, &mut request);
-        put_bulks([b"KORUM", name, slot.to_string().as_bytes(), &head].into_iter(), &mut request);
-        put_bulks(watched.iter().map(|key| &key.key[..]), &mut request);
-        request.extend_from_slice(&self.body);
-        request.freeze()
+        let room = self.body.copied().len() + head.len() + 64 + 32 * watched.len();
+        let (mut request, none) = (Rope::from(BytesMut::with_capacity(room)), &Source::none());
+        encode_header(b'*', PREFIX + watched.len() + self.arguments, request.copied_mut());
+        put_bulks([b"KORUM", name, slot.to_string().as_bytes(), &head].into_iter(), none, &mut request);
+        put_bulks(watched.iter().map(|key| &key.key[..]), none, &mut request);
+        request.append(&self.body);
+        request
     }
 }
 
@@ -88,12 +91,26 @@ pub fn watch_request<'k>(slot: u16, keys: impl Iterator<Item = &'k [u8]>) -> Byt
     request.freeze()
 }
 
-/// Appends arguments as bulk strings.
-pub fn put_bulks<'w>(words: impl Iterator<Item = &'w [u8]>, out: &mut BytesMut) {
+/// The request `KORUM head … tail …`, whose last arguments are a client's, and may be parts of `source`.
+#[must_use]
+pub fn request_with(head: &[&[u8]], tail: Args<'_>, source: &Source) -> Rope {
+    let words = || std::iter::once(&b"KORUM"[..]).chain(head.iter().copied()).chain(tail.iter());
+    let room = words().map(|word| word.len().min(HELD_BYTES_MIN) + 16).sum::<usize>() + 16;
+    let mut request = Rope::from(BytesMut::with_capacity(room));
+    encode_header(b'*', 1 + head.len() + tail.len(), request.copied_mut());
+    put_bulks(words(), source, &mut request);
+    request
+}
+
+/// Appends arguments as bulk strings; long ones that `source` has for keeping are held.
+pub fn put_bulks<'w>(words: impl Iterator<Item = &'w [u8]>, source: &Source, out: &mut Rope) {
     for word in words {
-        encode_header(b'$', word.len(), out);
-        out.put_slice(word);
-        out.put_slice(b"\r\n");
+        encode_header(b'$', word.len(), out.copied_mut());
+        match source.kept(word) {
+            Some(long) => out.push(long),
+            None => out.extend_from_slice(word),
+        }
+        out.extend_from_slice(b"\r\n");
     }
 }
 
@@ -197,9 +214,9 @@ mod tests {
                 .collect();
             let mut writer = UnitWriter::default();
             for command in &commands {
-                writer.push_words(&command.iter().map(Vec::as_slice).collect::<Vec<_>>());
+                writer.push_words(&command.iter().map(Vec::as_slice).collect::<Vec<_>>(), &Source::none());
             }
-            let request = writer.finish(slot, &watched, false);
+            let request = writer.finish(slot, &watched, false).into_bytes();
             let mut parser = RequestParser::new(RequestLimits::default());
             prop_assert_eq!(parser.parse(&request), Ok(Parsed::Request { consumed: request.len() }));
             let args = parser.args(&request);

@@ -13,6 +13,7 @@ use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::map::{MapChange, Refusal};
 use korum_protocol::resp::{Args, ReplyWriter};
+use korum_protocol::rope::Rope;
 
 use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
@@ -91,6 +92,23 @@ pub async fn run(
     args: &Args<'_>,
     caller: Caller,
     asker: &mut Asker<'_>,
+    out: &mut Rope,
+) {
+    match spec.id {
+        CommandId::Watch | CommandId::Exec => {
+            transaction::apart::run(node, spec, args, caller, asker, out).await
+        }
+        _ => run_flat(node, spec, args, caller, asker, out.copied_mut()).await,
+    }
+}
+
+/// Those whose replies hold no string.
+async fn run_flat(
+    node: &Arc<Node>,
+    spec: &'static CommandSpec,
+    args: &Args<'_>,
+    caller: Caller,
+    asker: &mut Asker<'_>,
     out: &mut BytesMut,
 ) {
     if let Some(wait) = debug::sleep(spec, args) {
@@ -136,9 +154,6 @@ pub async fn run(
         }
         id if functions::runs_alone(id) => {
             return functions::run_alone(node, spec, args, caller, asker, out).await;
-        }
-        CommandId::Watch | CommandId::Exec => {
-            return transaction::apart::run(node, spec, args, caller, asker, out).await;
         }
         _ if spec.flags.contains(Flags::PUBSUB) => {
             return publish::ask(node, spec, args, caller, &mut reply).await;

@@ -20,6 +20,7 @@ use rand::RngExt;
 
 use super::blocking::park::{Outcome, Parking};
 use super::caller::Caller;
+use super::fan::Unjoined;
 use super::means::Means;
 use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
@@ -69,6 +70,8 @@ pub struct Batch {
     pub(super) effects: Effects,
     /// Answers that are still to be written, each for a task.
     pub(super) later: Vec<(usize, Later)>,
+    /// Of the last task.
+    pub(super) unjoined: Option<Unjoined>,
     /// The first command that stands in line.
     pub(super) wanted: Option<Wanted>,
     /// At the partition of what is run next, on a thread on which that may take long.
@@ -124,6 +127,7 @@ impl Batch {
             },
             effects: Effects::default(),
             later: Vec::new(),
+            unjoined: None,
             wanted: None,
             turn: None,
             patron: None,
@@ -156,6 +160,7 @@ impl Batch {
         self.commands.clear();
         self.tasks.clear();
         self.later.clear();
+        self.unjoined = None;
         self.wanted = None;
         self.late.clear();
         self.operations.clear();
@@ -336,13 +341,15 @@ impl Batch {
     /// Will another thread run the last command, or write its reply? It is counted and measured then.
     #[must_use]
     pub fn is_put_off(&self) -> bool {
-        !self.later.is_empty() || self.wanted.is_some_and(|wanted| wanted.lengthy.is_some())
+        !self.later.is_empty()
+            || self.wanted.is_some_and(|wanted| wanted.lengthy.is_some())
+            || self.unjoined.as_ref().is_some_and(|unjoined| unjoined.is_here)
     }
 
     /// It takes no more commands: they would overtake the last one, or be held up by it.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        !self.later.is_empty() || self.wants_turn()
+        !self.later.is_empty() || self.wants_turn() || self.unjoined.is_some()
     }
 
     /// How long its commands and the copying of their replies have taken, as far as is known without a look at the clock.

@@ -4,22 +4,27 @@
 //! failovers in between are nobody's special case.
 //! Not here: what is asked (`everywhere`, `transaction`, `scripts`), what the answers make together (`assemble`).
 
+use std::mem::replace;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use korum_protocol::command::{CommandSpec, resolve};
+use korum_protocol::command::{CommandSpec, lookup, resolve};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::reply::decimal;
 use korum_protocol::resp::request::RequestParser;
+use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
 use super::assemble;
 use super::batch::Batch;
 use super::caller::Caller;
 use super::parts::{Combine, Into, TaskRequest};
+use crate::command::LENGTHY_BYTES;
+use crate::executor::aside_if;
 use crate::node::Node;
+use crate::store::Source;
 
 /// What most partitions answer is shorter.
 const ANSWER_BYTES: usize = 64;
@@ -38,8 +43,7 @@ pub(super) fn submit(
     caller: Caller,
 ) {
     let mut parser = RequestParser::unlimited();
-    let args = parser.whole(&request).expect("a request that was just encoded");
-    let spec = resolve(&args).expect("what nodes tell each other is in the table");
+    let (spec, args) = read(&mut parser, &request);
     let is_here = view.row(partition).primary == Some(node.id());
     batch.scratch.clear();
     let is_done = is_here && batch.execute(node, partition, spec, &args, caller, Into::Scratch);
@@ -47,6 +51,61 @@ pub(super) fn submit(
     if is_done {
         batch.answer_last();
     }
+}
+
+/// The same for one that may hold long strings. If joining them is lengthy, that is left to [`Batch::join_request`], and
+/// the batch takes no more commands.
+pub(super) fn submit_rope(
+    batch: &mut Batch,
+    node: &Node,
+    view: &View,
+    partition: PartitionId,
+    request: Rope,
+    caller: Caller,
+) {
+    if request.is_flat() {
+        submit(batch, node, view, partition, request.into_bytes(), caller);
+    } else if request.len() < LENGTHY_BYTES {
+        let joined = Source::joined(request);
+        let (request, outer) = (joined.buffer().clone(), replace(&mut batch.means.source, joined));
+        submit(batch, node, view, partition, request, caller);
+        batch.means.source = outer;
+    } else {
+        let until_it_is_read = lookup(b"exec").expect("it is in the table");
+        batch.postpone(until_it_is_read, partition, TaskRequest::Whole, false);
+        let is_here = view.row(partition).primary == Some(node.id());
+        batch.unjoined = Some(Unjoined { request, is_here });
+    }
+}
+
+/// The request of a batch's last task, while it is in pieces.
+pub(super) struct Unjoined {
+    request: Rope,
+    /// It will run on this node, as a lengthy command.
+    pub is_here: bool,
+}
+
+impl Batch {
+    /// Makes one buffer of the request that is in pieces, where nobody waits for that. From then on it is the source.
+    /// Its bytes, if there is one.
+    pub(super) async fn join_request(&mut self) -> Option<usize> {
+        let request = self.unjoined.take()?.request;
+        let bytes = request.len();
+        let (spec, joined) = aside_if(true, || {
+            let (joined, mut parser) = (Source::joined(request), RequestParser::unlimited());
+            (read(&mut parser, joined.buffer()).0, joined)
+        })
+        .await;
+        let task = self.tasks.last_mut().expect("it has closed the batch");
+        (task.spec, task.request) = (spec, TaskRequest::Part(joined.buffer().clone()));
+        self.means.source = joined;
+        Some(bytes)
+    }
+}
+
+fn read<'a>(parser: &'a mut RequestParser, request: &'a [u8]) -> (&'static CommandSpec, Args<'a>) {
+    let args = parser.whole(request).expect("a request that was just encoded");
+    (resolve(&args).expect("what nodes tell each other is in the table"), args)
 }
 
 /// `KORUM word partition …`, for one partition after the other.

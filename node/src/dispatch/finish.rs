@@ -24,6 +24,7 @@ use super::route::Port;
 use crate::env::Tick;
 use crate::executor::blocking;
 use crate::node::Node;
+use crate::store::Source;
 
 /// Longest pause before a batch looks again whether its tasks can run: changes wake it at once, this
 /// only bounds what a missed one costs.
@@ -63,7 +64,12 @@ impl Batch {
 
     /// Runs what is not done yet, and waits for what was done to be on every holder.
     async fn run_tasks(&mut self, node: &Arc<Node>, input: &[u8], mut deadline: Tick) -> Tick {
+        let joined = self.join_request().await;
         let began = node.clock().now();
+        if let Some(bytes) = joined {
+            deadline = deadline.max(began + node.config().limits.patience(bytes));
+            self.run_pending(node, input);
+        }
         let patience = deadline.since(began);
         let mut pause = LOOK_SOON;
         loop {
@@ -95,6 +101,9 @@ impl Batch {
             }
             self.is_overdue = node.clock().now().since(began) > patience / CREDIT_PART;
             self.run_pending(node, input);
+        }
+        if joined.is_some() {
+            self.means.source = Source::none();
         }
         self.write_later(node).await;
         deadline

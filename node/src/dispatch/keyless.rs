@@ -10,6 +10,7 @@ use korum_protocol::command::{CommandId, CommandSpec, Flags, introspect};
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
+use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::batch::Batch;
 use super::caller::Caller;
@@ -72,7 +73,11 @@ pub fn run(
         // What has come before stands before the reply, in the protocol that may end here.
         batch.take_messages(asker);
     }
-    if spec.id == CommandId::Echo {
+    let is_echoed = spec.id == CommandId::Ping
+        && args.len() == 2
+        && args[1].len() >= HELD_BYTES_MIN
+        && !asker.client.has_flag(Flag::Subscribed);
+    if spec.id == CommandId::Echo || is_echoed {
         let message = batch.means.source.lend(&args[1]);
         return batch.reply(caller.version).bulk_held(&message);
     }

@@ -138,7 +138,7 @@ impl Batch {
         };
         let Some((primary, is_read_only)) = admitted else {
             if let Some(primary) = guard.as_primary_mut() {
-                primary.hold_up_unless(|link| !link.is_full(Lane::Small));
+                primary.hold_up_unless(|link| link.takes_write(Lane::Small));
             }
             return false;
         };
@@ -146,8 +146,8 @@ impl Batch {
         let names = Names::of(&keyspace.databases, caller);
         if !may_take_long {
             let (reputation, now_ms) = (&node.scripts.reputation, self.means.now_ms);
-            let time =
-                Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed }.time();
+            let time = Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed }
+                .time(&self.means.source);
             if time >= LENGTHY {
                 self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command) });
                 return false;

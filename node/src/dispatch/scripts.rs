@@ -20,12 +20,13 @@ use korum_protocol::rope::Rope;
 
 use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
-use super::fan::submit;
+use super::fan::submit_rope;
 use super::keyless::{self, Asker};
 use super::route::{NOT_SERVED, Route, route};
 use super::{others, transaction};
-use crate::command::script::{NO_SCRIPT, count_keys, eval_request, nested};
+use crate::command::script::{NO_SCRIPT, count_keys, nested};
 use crate::command::subcommand;
+use crate::command::unit::request_with;
 use crate::env::random::random;
 use crate::node::Node;
 use crate::script::cache::{Kind, SCRIPT_BYTES_MAX, hex, parse_hex};
@@ -105,19 +106,23 @@ fn eval(
     }
     let slot = slot_of(&args[3]);
     let partition = partition_of(node, view, caller, &keys)?;
-    let reads_only = matches!(id, CommandId::EvalRo | CommandId::EvalShaRo);
-    let request = match new_source(id, args)? {
+    let known;
+    let (digest, source) = match new_source(id, args)? {
         Some((digest, source)) => {
             node.scripts.keep(digest, source);
-            eval_request(slot, &digest, source, args, reads_only)
+            (digest, source)
         }
         None => {
-            let found = parse_hex(&args[1]).and_then(|digest| Some((digest, node.scripts.get(&digest)?)));
-            let (digest, source) = found.ok_or(NO_SCRIPT)?;
-            eval_request(slot, &digest, &source, args, reads_only)
+            let digest = parse_hex(&args[1]).ok_or(NO_SCRIPT)?;
+            known = node.scripts.get(&digest).ok_or(NO_SCRIPT)?;
+            (digest, &known[..])
         }
     };
-    submit(batch, node, view, partition, request, caller);
+    let name = if matches!(id, CommandId::EvalRo | CommandId::EvalShaRo) { "EVAL-RO" } else { "EVAL" };
+    let (slot, digest) = (slot.to_string(), hex(&digest));
+    let head = [name.as_bytes(), slot.as_bytes(), digest.as_bytes(), source];
+    let request = request_with(&head, args.tail(2), &batch.means.source);
+    submit_rope(batch, node, view, partition, request, caller);
     Ok(())
 }
 

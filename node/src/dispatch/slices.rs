@@ -17,7 +17,9 @@ use korum_protocol::rope::Rope;
 use super::assemble::{UNKNOWN, integer};
 use super::caller::Caller;
 use super::route::Port;
+use crate::command::Names;
 use crate::command::string::REPLY_TOO_LARGE;
+use crate::node::Node;
 
 /// Arguments of a slice, and those above which a command is cut: some milliseconds of work.
 const ARGUMENTS_MAX: usize = 1024;
@@ -28,6 +30,8 @@ const PROBE_KEYS: usize = 64;
 /// Bytes after which a slice ends, unless it is one key and its value; and bytes that are copied for its reply, as far as
 /// the slice before tells.
 const SLICE_BYTES: usize = 512 << 10;
+/// Of so many keys of an `MGET` one that this node has is looked at beforehand: long values may come behind short ones.
+const SAMPLE_KEYS: usize = 32;
 /// Bytes copied into a slice before other tasks of the thread get their turn.
 const COPY_BYTES: usize = 1 << 20;
 
@@ -51,6 +55,17 @@ impl Stride {
     fn arguments(self, spec: &CommandSpec) -> usize {
         if spec.id == CommandId::MGet { self.0 } else { ARGUMENTS_MAX }
     }
+}
+
+/// What a reply copies of the value of the key at an argument, bytes; `None` if this node has no copy to look at.
+pub fn copied_bytes(node: &Node, caller: Caller, args: &Args<'_>, at: usize) -> Option<usize> {
+    let view = node.view_guard();
+    let partition = view.partition_of_slot(slot_of(&args[at]));
+    view.row(partition).holders.contains(&node.id()).then_some(())?;
+    let mut held = node.store().lock_unless_occupied(partition)?;
+    held.spare_the_count();
+    let names = Names::of(&held.keyspace.databases, caller);
+    Some(held.keyspace.peek(names.at(args, at), 0).map_or(0, |entry| entry.value().copied_bytes_each()))
 }
 
 /// How far a command is.
@@ -101,15 +116,27 @@ impl Slices {
         })
     }
 
-    /// The next slice, as a request; `None` at the end.
-    pub async fn next(&mut self, args: &Args<'_>) -> Option<Bytes> {
+    /// The next slice, as a request; `None` at the end. `value_bytes` is [`copied_bytes`] of the key at an argument.
+    pub async fn next(
+        &mut self,
+        args: &Args<'_>,
+        value_bytes: impl Fn(usize) -> Option<usize>,
+    ) -> Option<Bytes> {
         if self.has_failed || self.next >= args.len() {
             return None;
         }
         tokio::task::yield_now().await;
         let (start, mut end, mut bytes) = (self.next, self.next, 0);
+        let mut sampled = start;
         while end < args.len() && end - start < self.stride.arguments(self.spec) && bytes < SLICE_BYTES {
             bytes += (end..end + self.width).map(|at| args[at].len() + 16).sum::<usize>();
+            if self.spec.id == CommandId::MGet
+                && end >= sampled + SAMPLE_KEYS
+                && let Some(each) = value_bytes(end)
+            {
+                bytes += each * SAMPLE_KEYS;
+                sampled = end;
+            }
             end += self.width;
         }
         (self.next, self.keys) = (end, (end - start) / self.width);
@@ -180,6 +207,9 @@ mod tests {
     use super::*;
     use crate::command::test_maps;
 
+    /// Keys behind this one are seen to have long values.
+    const LONG_FROM: usize = 3000;
+
     fn caller(port: Port) -> Caller {
         Caller::plain(port)
     }
@@ -201,7 +231,7 @@ mod tests {
         let mut slices =
             Slices::of(spec, &args, caller(Port::Client), &test_maps::single(64), Stride::default())?;
         let (mut reply, mut out, mut number, mut seen) = (Rope::new(), Rope::new(), 0, Vec::new());
-        while let Some(slice) = slices.next(&args).await {
+        while let Some(slice) = slices.next(&args, |at| Some(if at > LONG_FROM { 60_000 } else { 0 })).await {
             let mut parser = RequestParser::unlimited();
             assert_eq!(parser.parse(&slice), Ok(Parsed::Request { consumed: slice.len() }));
             let args = parser.args(&slice);
@@ -242,6 +272,17 @@ mod tests {
         };
         assert!(run("mget", 400, listed).await == Some(format!("*400\r\n{}", value.repeat(400))));
         assert_eq!(counts, [[64].as_slice(), &[32; 10], &[16]].concat());
+    }
+
+    #[tokio::test]
+    async fn long_values_behind_short_ones_end_a_slice() {
+        let mut counts = Vec::new();
+        let listed = |_: usize, keys: Vec<String>| {
+            counts.push(keys.len());
+            format!("*{}\r\n{}", keys.len(), "_\r\n".repeat(keys.len()))
+        };
+        run("mget", LONG_FROM + 100, listed).await;
+        assert_eq!(counts, [64, 1024, 1024, 897, 33, 33, 25]);
     }
 
     #[tokio::test]

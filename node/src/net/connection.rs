@@ -71,7 +71,7 @@ pub struct Connection {
     pub(super) parser: RequestParser,
     pub(super) input: BytesMut,
     /// Of the long request with which the input begins, under a memory limit.
-    turn: Option<Turn>,
+    pub(super) turn: Option<Turn>,
     ahead: Ahead,
     pub(super) output: Rope,
     pub(super) batch: Box<Batch>,
@@ -201,14 +201,14 @@ impl Connection {
         self.input.advance(consumed);
         if consumed > 0 {
             self.leave_buffer(consumed);
-            self.end_turn();
+            self.turn = None;
         }
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
                 let request = self.take_request(length);
                 // It may wait for any time.
-                self.end_turn();
+                self.turn = None;
                 Box::pin(self.run_alone(spec, request.buffer())).await;
                 used += length;
             }
@@ -217,7 +217,7 @@ impl Connection {
                 self.write().await?;
                 let request = self.take_request(length);
                 Box::pin(self.run_large(spec, request)).await;
-                self.end_turn();
+                self.turn = None;
                 used += length;
             }
             After::Paused | After::Close => self.turn = None,
@@ -355,7 +355,7 @@ impl Connection {
             if blocking::runs_alone(spec, &args, caller) {
                 blocking::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
             } else {
-                alone::run(&self.node, spec, &args, caller, &mut asker, self.output.copied_mut()).await;
+                alone::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
             }
         };
         let mut is_gone = tokio::select! {

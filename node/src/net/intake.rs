@@ -22,12 +22,14 @@ pub(super) const LONG_REQUEST_BYTES: usize = 64 << 10;
 const LIMIT_PART: u64 = 64;
 /// That budget is handed out in so many equal shares, so that it follows a limit that changes.
 const SHARES: u64 = 1 << 16;
-/// So many requests have their turn at once, however long they are.
+/// So many requests have their turn at once, unless one is longer than so many budgets: that one is read alone.
 const TURNS_MIN: u64 = 2;
 /// A request may turn out so many times as long as was guessed, without an extension.
 const GUESS_SLACK: usize = 2;
 /// So long after its turn began a client may still be waited for.
 const SENDING: Duration = Duration::from_millis(50);
+/// And so much longer for each byte that it has sent, ns: it keeps its turn at 32 MB a second.
+const SENDING_BYTE_NANOS: u64 = 31;
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -62,7 +64,8 @@ impl Intake {
     /// Waits until a request of so many bytes may be read, under a memory limit of so many. Safe to drop.
     pub(super) async fn turn(&self, bytes: usize, limit: u64) -> Turn {
         let wanted = (bytes as u64).saturating_mul(LIMIT_PART * SHARES).div_ceil(limit.max(1));
-        let shares = self.wait_in(&self.shares, wanted.min(SHARES / TURNS_MIN)).await;
+        let most = if wanted > SHARES * TURNS_MIN { SHARES } else { SHARES / TURNS_MIN };
+        let shares = self.wait_in(&self.shares, wanted.min(most)).await;
         Turn {
             guess: (wanted < SHARES / TURNS_MIN).then_some(bytes),
             shares: shares.into_iter().collect(),
@@ -118,6 +121,11 @@ impl Turn {
         self.shares.clear();
     }
 
+    /// So many more bytes have come.
+    pub fn has_read(&mut self, bytes: usize) {
+        self.sent_by += Duration::from_nanos(bytes as u64 * SENDING_BYTE_NANOS);
+    }
+
     /// Waits for what the client sends, and gives way if that takes too long.
     pub async fn wait_for<T>(&mut self, sent: impl Future<Output = T>) -> T {
         let mut sent = pin!(sent);
@@ -160,8 +168,21 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn as_many_as_fit_are_read_and_none_overtakes_however_long_the_line_is() {
-        let requests = [256, 256, 256, 1 << 30, 1, 512, 512, 512].map(|bytes| (bytes, 10));
+        let requests = [256, 256, 256, 2048, 1, 512, 512, 512].map(|bytes| (bytes, 10));
         assert_eq!(begins(requests, 790).await, [0, 0, 0, 800, 800, 1600, 1600, 2400]);
+        assert_eq!(begins([1, 2100, 1].map(|bytes| (bytes, 10)), 790).await, [0, 800, 1600]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_sends_much_keeps_its_turn_for_as_long_as_it_is_quick() {
+        let mut turn = Intake::default().turn(1 << 30, LIMIT).await;
+        for (pause_ms, is_kept) in [(20, true), (100, false)] {
+            for _ in 0..20 {
+                turn.wait_for(sleep(Duration::from_millis(pause_ms))).await;
+                turn.has_read(1 << 20);
+            }
+            assert_eq!(turn.is_kept(), is_kept);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::clients::{Client, Flag};
 use super::connection::{Connection, READ_BYTES};
 use crate::admin::stats::Counter;
-use crate::dispatch::slices::Slices;
+use crate::dispatch::slices::{Slices, copied_bytes};
 use crate::executor::worker_number;
 use crate::net::socket::Socket;
 use crate::store::Source;
@@ -47,14 +47,15 @@ impl Connection {
         request
     }
 
-    /// Requests of so many bytes have left the input. A buffer that has grown for them goes with them.
+    /// Requests of so many bytes have left the input. A buffer that has grown for them goes with them; that of a turn
+    /// always, since its room is for the next one, of whichever client.
     pub(super) fn leave_buffer(&mut self, bytes: usize) {
-        if bytes >= LARGE_REQUEST_BYTES && self.input.len() <= bytes {
+        if self.turn.is_some() || bytes >= LARGE_REQUEST_BYTES && self.input.len() <= bytes {
             self.input = BytesMut::from(&self.input[..]);
         }
     }
 
-    /// Runs a request that has a batch of its own: its long strings are kept without copying them, or copied
+    /// Runs or queues a request that has a batch of its own: its long strings are kept without copying them, or copied
     /// beforehand while other tasks get their turn, and one with very many keys is run in slices.
     pub(super) async fn run_large(&mut self, spec: &'static CommandSpec, mut source: Source) {
         let request = source.buffer().clone();
@@ -63,11 +64,16 @@ impl Connection {
         let caller = self.session.caller(self.node.config().cluster.consistency);
         let parser = std::mem::take(&mut self.parser);
         let args = parser.args(&request);
-        self.announce(spec, &args, caller);
-        if let Some(mut slices) = Slices::of(spec, &args, caller, &self.node.view(), self.stride) {
+        let mut slices = None;
+        if !self.session.transaction.queues(spec) {
+            self.announce(spec, &args, caller);
+            slices = Slices::of(spec, &args, caller, &self.node.view(), self.stride);
+        }
+        if let Some(mut slices) = slices {
             let began = self.node.clock().now();
             let mut reply = Rope::new();
-            while let Some(slice) = slices.next(&args).await {
+            while let Some(slice) = slices.next(&args, |at| copied_bytes(&self.node, caller, &args, at)).await
+            {
                 self.run_slice(spec, slice).await;
                 slices.take_reply(&self.output, &mut reply);
                 self.output.clear();
@@ -108,7 +114,11 @@ impl Connection {
         self.batch.begin(&self.node);
         self.batch.set_source(source);
         let caller = self.session.caller(self.node.config().cluster.consistency);
-        self.run_command(&view, spec, 0..request.len(), args, caller, None);
+        if self.session.transaction.queues(spec) {
+            self.queue(&view, spec, 0..request.len(), args, caller);
+        } else {
+            self.run_command(&view, spec, 0..request.len(), args, caller, None);
+        }
         let done_at = self.node.clock().now();
         if is_whole {
             self.end_command();

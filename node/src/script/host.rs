@@ -14,6 +14,7 @@ use korum_protocol::id::Epoch;
 use korum_protocol::limits::KEY_BYTES_MAX;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ProtocolVersion, Reply, ReplyDecoder, ReplyWriter};
+use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
 
 use super::convert::to_lua;
@@ -25,8 +26,8 @@ use crate::command::growth::{growth, may_grow};
 use crate::command::transaction::EFFECT_BYTES_MAX;
 use crate::command::{Call, Prospect, Stop, connection, server, stream};
 use crate::dispatch::execute;
-use crate::store::Keyspace;
 use crate::store::limit::OUT_OF_MEMORY;
+use crate::store::{Keyspace, Source};
 
 const NO_COMMAND: &str = "ERR Please specify at least one argument for this redis lib call";
 const NOT_TEXT: &str = "ERR Lua redis lib command arguments must be strings or integers";
@@ -49,10 +50,14 @@ const TOO_MUCH_PUBLISHED: &str = "ERR the script publishes too much at once";
 /// What the way from Lua to a command and back takes, about; and each byte of arguments and reply on it.
 const CALL: Duration = Duration::from_micros(1);
 const BYTE: Duration = Duration::from_nanos(2);
+/// The longest text of a number.
+const NUMBER_BYTES: usize = 24;
 
 /// The arguments of a command as one buffer, and where each stands in it.
 fn arguments(words: &MultiValue) -> Result<(Vec<u8>, Vec<Range<usize>>), &'static str> {
-    let (mut buffer, mut ranges) = (Vec::new(), Vec::with_capacity(words.len()));
+    let length = |word: &Value| word.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len());
+    let mut buffer = Vec::with_capacity(words.iter().map(length).sum());
+    let mut ranges = Vec::with_capacity(words.len());
     for word in words {
         let start = buffer.len();
         match word {
@@ -140,13 +145,20 @@ impl<'c, 'a> Commands<'c, 'a> {
         watch: &Watch,
     ) -> mlua::Result<Result<Value, String>> {
         let is_resp3 = watch.is_resp3();
-        let (buffer, ranges) = match arguments(words) {
+        let (mut short, ranges) = match arguments(words) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
         };
-        let mut out = BytesMut::new();
+        // A long value among them is kept where it is.
+        let (room, mut out) = (short.capacity(), BytesMut::new());
+        let source = if room < HELD_BYTES_MIN {
+            Source::none()
+        } else {
+            Source::within(std::mem::take(&mut short).into(), room)
+        };
+        let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
-        if let Err(text) = self.run(Args::new(&buffer, &ranges), version, &mut out, watch) {
+        if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out, watch) {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
@@ -161,6 +173,7 @@ impl<'c, 'a> Commands<'c, 'a> {
     fn run(
         &mut self,
         args: Args<'_>,
+        source: &Source,
         version: ProtocolVersion,
         out: &mut BytesMut,
         watch: &Watch,
@@ -230,6 +243,7 @@ impl<'c, 'a> Commands<'c, 'a> {
             Prospect { spec, args: &args, names: &names, keyspace, reputation, now_ms, is_followed: true };
         watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));
+        nested.source = source;
         nested.looks.prepare(spec, self.marks_access);
         execute::run(spec.id, &mut nested);
         self.call.looks.ran(spec.id, out.first() == Some(&b'-'));

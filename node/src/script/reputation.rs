@@ -15,6 +15,8 @@ use crate::command::LENGTHY;
 const PLACES: usize = 4096;
 /// Quick runs in a row after which a script is taken for quick again.
 const PROBATION: u8 = 8;
+/// In place of runs that it owes: it was quick where it was taken for lengthy.
+const PROVEN: u8 = u8::MAX;
 
 /// What a script or function is known by.
 #[derive(Clone, Copy, Debug)]
@@ -47,19 +49,23 @@ impl Default for Reputation {
 }
 
 impl Reputation {
-    /// Was one of its last runs lengthy?
+    /// Was one of its last runs lengthy, or has it large keys, and has not shown that it is quick all the same?
     #[must_use]
-    pub fn is_lengthy(&self, name: Name) -> bool {
-        self.owed(name).load(Relaxed) > 0
+    pub fn is_lengthy(&self, name: Name, has_large_keys: impl FnOnce() -> bool) -> bool {
+        match self.owed(name).load(Relaxed) {
+            0 => has_large_keys(),
+            owed => owed != PROVEN,
+        }
     }
 
-    /// It has run, and worked for so long.
-    pub fn note(&self, name: Name, work: Duration) {
+    /// It has run, and worked for so long; `was_feared`: it was taken for lengthy.
+    pub fn note(&self, name: Name, work: Duration, was_feared: bool) {
         let owed = self.owed(name);
-        if work >= LENGTHY {
-            owed.store(PROBATION, Relaxed);
-        } else if let Some(less) = owed.load(Relaxed).checked_sub(1) {
-            owed.store(less, Relaxed);
+        match owed.load(Relaxed) {
+            _ if work >= LENGTHY => owed.store(PROBATION, Relaxed),
+            0 if was_feared => owed.store(PROVEN, Relaxed),
+            0 | PROVEN => {}
+            runs => owed.store(runs - 1, Relaxed),
         }
     }
 
@@ -75,12 +81,24 @@ mod tests {
     #[test]
     fn one_long_run_is_remembered_for_some_quick_ones() {
         let (reputation, name) = (Reputation::default(), Name::of_function(b"Slow"));
-        reputation.note(Name::of_function(b"slow"), LENGTHY);
-        assert!(!reputation.is_lengthy(Name::of_function(b"other")));
+        reputation.note(Name::of_function(b"slow"), LENGTHY, false);
+        assert!(!reputation.is_lengthy(Name::of_function(b"other"), || false));
         for _ in 0..PROBATION {
-            assert!(reputation.is_lengthy(name));
-            reputation.note(name, LENGTHY / 2);
+            assert!(reputation.is_lengthy(name, || false));
+            reputation.note(name, LENGTHY / 2, true);
         }
-        assert!(!reputation.is_lengthy(name));
+        assert!(!reputation.is_lengthy(name, || false));
+    }
+
+    #[test]
+    fn large_keys_count_until_it_was_quick_with_such() {
+        let (reputation, name) = (Reputation::default(), Name::of_function(b"f"));
+        reputation.note(name, Duration::ZERO, false);
+        assert!(reputation.is_lengthy(name, || true));
+        reputation.note(name, Duration::ZERO, true);
+        reputation.note(name, Duration::ZERO, false);
+        assert!(!reputation.is_lengthy(name, || true));
+        reputation.note(name, LENGTHY, false);
+        assert!(reputation.is_lengthy(name, || false));
     }
 }

@@ -137,7 +137,7 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         let commands = Commands::new(call, rights, script.slot, reads_only, header.allows_full);
         let outcome = vm.run(commands, &vm.run, &function, [&script.keys, &script.arguments]);
         let replied = vm.reply(outcome, call, || hex(&script.digest), CHUNK_NAME);
-        scripts.reputation.note(Name::of_script(&script.digest), vm.watch.work());
+        scripts.reputation.note(Name::of_script(&script.digest), vm.watch.work(), call.effects.are_lengthy);
         replied
     });
     if let Err(text) = outcome {
@@ -165,7 +165,11 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
         );
         let outcome = vm.run(commands, &vm.functions.call, &function, [&which.keys, &which.arguments]);
         let replied = vm.reply(outcome, call, name, FUNCTION_CHUNK_NAME);
-        scripts.reputation.note(Name::of_function(&which.function.name), vm.watch.work());
+        scripts.reputation.note(
+            Name::of_function(&which.function.name),
+            vm.watch.work(),
+            call.effects.are_lengthy,
+        );
         replied
     });
     if let Err(text) = outcome {

@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use korum_protocol::rope::HELD_BYTES_MIN;
+use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
 /// Bytes copied before other tasks of the thread get their turn: a few hundred microseconds.
 const COPY_BYTES: usize = 1 << 20;
@@ -43,6 +43,23 @@ impl Source {
     #[must_use]
     pub fn within(buffer: Bytes, room: usize) -> Self {
         Self { buffer, room, copies: Vec::new() }
+    }
+
+    /// A request in one buffer. A long argument that its rope has held is kept in place of a second copy, so it has to be
+    /// one that may be kept for long.
+    #[must_use]
+    pub fn joined(mut rope: Rope) -> Self {
+        let (mut buffer, mut copies) = (BytesMut::with_capacity(rope.len()), Vec::new());
+        for piece in rope.take_pieces() {
+            let start = buffer.len();
+            let is_argument =
+                piece.len() >= HELD_BYTES_MIN && buffer.ends_with(format!("${}\r\n", piece.len()).as_bytes());
+            buffer.extend_from_slice(&piece);
+            if is_argument {
+                copies.push((start, piece));
+            }
+        }
+        Self { copies, ..Self::of(buffer.freeze()) }
     }
 
     /// The buffer.
@@ -80,17 +97,16 @@ impl Source {
     /// A string that can be kept for long.
     #[must_use]
     pub fn keep(&self, string: &[u8]) -> Bytes {
-        if let Some(start) = self.position(string) {
-            if self.may_share(string.len()) {
-                return self.buffer.slice(start..start + string.len());
-            }
-            if let Some((_, copy)) =
-                self.copies.iter().find(|(at, copy)| *at == start && copy.len() == string.len())
-            {
-                return copy.clone();
-            }
-        }
-        Bytes::copy_from_slice(string)
+        self.kept(string).unwrap_or_else(|| Bytes::copy_from_slice(string))
+    }
+
+    /// The same, if it need not be copied for that.
+    #[must_use]
+    pub fn kept(&self, string: &[u8]) -> Option<Bytes> {
+        let start = self.position(string).filter(|_| string.len() >= HELD_BYTES_MIN)?;
+        let copy = self.copies.iter().find(|(at, copy)| *at == start && copy.len() == string.len());
+        let shared = || self.may_share(string.len()).then(|| self.buffer.slice(start..start + string.len()));
+        copy.map(|(_, copy)| copy.clone()).or_else(shared)
     }
 
     /// A string that is needed for a short time only, such as on its way to a socket.
@@ -127,5 +143,16 @@ mod tests {
         assert_eq!(source.keep(b"from elsewhere"), "from elsewhere");
         assert_eq!(Source::none().keep(most), most);
         assert!(!is_in(&Source::within(buffer.clone(), 2 * buffer.len()).keep(most)));
+    }
+
+    #[test]
+    fn what_a_rope_has_held_is_not_copied_again() {
+        let (mut rope, long) = (Rope::from(&b"$65536\r\n"[..]), Bytes::from(vec![7; LONG]));
+        rope.push(long.clone());
+        rope.extend_from_slice(&[8; 2 * LONG]);
+        let source = Source::joined(rope.clone());
+        assert_eq!(source.buffer()[..], rope.flat()[..]);
+        assert_eq!(source.keep(&source.buffer()[8..8 + LONG]).as_ptr(), long.as_ptr());
+        assert_eq!(source.kept(&source.buffer()[8 + LONG..]), None);
     }
 }

@@ -233,6 +233,14 @@ impl<'a> ReplyWriter<'a> {
     pub fn raw(&mut self, reply: &[u8]) {
         self.out.put_slice(reply);
     }
+
+    /// The same; long bytes are held and not copied, if this writes to a rope.
+    pub fn raw_held(&mut self, reply: Bytes) {
+        match self.held.as_mut().filter(|_| reply.len() >= HELD_BYTES_MIN) {
+            Some(held) => held.push(self.out.len(), reply),
+            None => self.raw(&reply),
+        }
+    }
 }
 
 /// The kind, a number of 20 characters, and the end of the line.

@@ -27,7 +27,7 @@ pub fn dump(call: &mut Call<'_>) {
         value => value.shared(),
     };
     if let Some(value) = shared {
-        call.put_off(move |reply| reply.bulk(&rdb::dump(value.as_ref())));
+        call.put_off(move |reply| reply.bulk_held(&rdb::dump(value.as_ref()).into()));
     } else if let Some(entry) = call.keyspace.peek(place.key, 0) {
         call.reply.bulk(&rdb::dump(entry.value()));
     }

@@ -12,13 +12,14 @@ const MANY: usize = 8192;
 const LONG: usize = 2 << 20;
 
 fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
+    let source = Source::of(line.to_owned().into());
     let start = |word: &str| word.as_ptr().addr() - line.as_ptr().addr();
     let ranges: Vec<_> = line.split(' ').map(|word| start(word)..start(word) + word.len()).collect();
-    let args = &Args::new(line.as_bytes(), &ranges);
+    let args = &Args::new(source.buffer(), &ranges);
     let (keyspace, spec) = (&bench.keyspace, resolve(args).unwrap());
     let names = &Names::new(&keyspace.databases, bench.database, false);
     let (reputation, now_ms) = (&Reputation::default(), bench.now_ms);
-    Prospect { spec, args, names, keyspace, reputation, now_ms, is_followed }.time() >= LENGTHY
+    Prospect { spec, args, names, keyspace, reputation, now_ms, is_followed }.time(&source) >= LENGTHY
 }
 
 /// Of each pair the first is lengthy, and the second is not.
@@ -156,17 +157,19 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
     bench.words(&format!("sadd s a{}", numbers(MANY, 1)));
     bench.words(&format!("zadd z{}", numbers(MANY, 2)));
     let reputation = Reputation::default();
-    reputation.note(Name::of_script(&digest(b"slow()")), LENGTHY);
+    reputation.note(Name::of_script(&digest(b"slow()")), LENGTHY, true);
     let is_lengthy = |lines: &[&str]| {
         let mut unit = UnitWriter::default();
         for line in lines {
-            unit.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+            unit.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>(), &Source::none());
         }
-        let (request, mut parser) = (unit.finish(0, &[], false), RequestParser::unlimited());
+        let (request, mut parser) = (unit.finish(0, &[], false).into_bytes(), RequestParser::unlimited());
         let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
         let names = &Names::new(&keyspace.databases, 0, false);
         let (spec, reputation) = (resolve(args).unwrap(), &reputation);
-        Prospect { spec, args, names, keyspace, reputation, now_ms: 0, is_followed: true }.time() >= LENGTHY
+        Prospect { spec, args, names, keyspace, reputation, now_ms: 0, is_followed: true }
+            .time(&Source::none())
+            >= LENGTHY
     };
     assert!(is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"]));
     assert!(is_lengthy(&["incr n"; MANY]));
@@ -174,6 +177,33 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
     assert!(is_lengthy(&["select 3", half, half]) && !is_lengthy(&["select 3", half]));
     assert!(!is_lengthy(&["select 3", "scard s", "incr n"]) && !is_lengthy(&["select none", "sort s alpha"]));
     assert!(is_lengthy(&["incr n", "eval slow() 0"]) && !is_lengthy(&["incr n", "eval quick() 0"]));
+}
+
+#[test]
+fn long_arguments_are_lengthy_unless_they_are_values_that_are_kept_where_they_are() {
+    let (mut bench, long) = (bench(), "v".repeat(LONG));
+    let lines = |lines: [&str; 2]| lines.map(|line| line.replace('*', &long));
+    for pair in [
+        ["hset h * v", "hset h f *"],
+        ["mset a * b *", "mset a * b v"],
+        ["zincrby z 1 *", "setex s 1 *"],
+        ["smove a b *", "lset l 0 *"],
+    ] {
+        let [lengthy, quick] = lines(pair);
+        assert_pairs(&bench, &[(&lengthy, &quick)]);
+    }
+    bench.words(&format!("zadd z 1 {long}"));
+    bench.words(&format!("set s {long}"));
+    let pattern = format!("korum part 0 scan 0 10 match *{}b", "a".repeat(200));
+    assert_pairs(
+        &bench,
+        &[
+            ("bzpopmin none z 0", "bzpopmin none 0"),
+            ("eval new() 2 none s", "eval new() 1 none s"),
+            ("korum fcall 0 new 1 s", "korum fcall 0 new 1 none"),
+            (&pattern, "korum part 0 scan 0 10 match *ab"),
+        ],
+    );
 }
 
 #[test]

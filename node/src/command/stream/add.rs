@@ -15,10 +15,8 @@ use crate::store::{Classes, Stream};
 pub fn xadd(call: &mut Call<'_>) {
     call.answer(|call| {
         let (options, first) = Options::parse(&call.args, true)?;
-        let items = call.args.len().saturating_sub(first);
-        if items < 2 || !items.is_multiple_of(2) {
-            return Err(wrong_number("xadd"));
-        }
+        let fields = Fields::from_args(call.args.tail(first.min(call.args.len())));
+        let fields = fields.ok_or_else(|| wrong_number("xadd"))?;
         if options.id == NewId::Exact(StreamId::MIN) {
             return Err("ERR The ID specified in XADD must be greater than 0-0".into());
         }
@@ -32,9 +30,6 @@ pub fn xadd(call: &mut Call<'_>) {
             None => StreamId::MIN,
         };
         let id = next_id(options.id, last, call.now_ms)?;
-        let args = call.args;
-        let bytes = Fields::encode((first..args.len()).map(|index| args.get(index).unwrap_or_default()));
-        let Some(fields) = Fields::from_bytes(&bytes) else { return Err(wrong_number("xadd")) };
         change(call, place, StreamChange::Add { id, fields });
         call.notify(Classes::STREAM, "xadd", place);
         let trimmed =

@@ -178,7 +178,7 @@ impl Answer {
             (streams, ProtocolVersion::Resp2) => reply.array(streams),
             (streams, ProtocolVersion::Resp3) => reply.map(streams),
         }
-        reply.raw(&self.body);
+        reply.raw_held(self.body.freeze());
     }
 }
 

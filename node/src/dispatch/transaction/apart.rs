@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::limits::KEY_BYTES_MAX;
@@ -25,9 +25,12 @@ use super::super::route::{NOT_SERVED, Route, route};
 use super::super::{alone, databases, fan, functions};
 use super::queue::{Queued, Taken};
 use super::{CROSS_SLOT, Transaction, begin, several};
+use crate::command::LENGTHY_BYTES;
 use crate::command::unit::watch_request;
 use crate::env::random::random;
+use crate::executor::{Effort, aside_if};
 use crate::node::Node;
+use crate::store::Source;
 use crate::store::database::stored;
 
 /// Must the command be run between batches, given what was queued?
@@ -49,13 +52,13 @@ pub async fn run(
     args: &Args<'_>,
     caller: Caller,
     asker: &mut Asker<'_>,
-    out: &mut BytesMut,
+    out: &mut Rope,
 ) {
     if spec.id == CommandId::Watch {
         if let Err(text) = watch(node, args, caller, asker).await {
-            ReplyWriter::new(out, caller.version).error_bytes(&text);
+            ReplyWriter::holding(out, caller.version).error_bytes(&text);
         } else {
-            ReplyWriter::new(out, caller.version).ok();
+            ReplyWriter::holding(out, caller.version).ok();
         }
         asker.show_transaction();
         return;
@@ -65,8 +68,8 @@ pub async fn run(
     }
     let begun = begin(node, &node.view(), caller, asker);
     match begun {
-        Err(text) => ReplyWriter::new(out, caller.version).error(&text),
-        Ok((taken, slot)) => exec(node, &taken, slot, caller, asker, out).await,
+        Err(text) => ReplyWriter::holding(out, caller.version).error(&text),
+        Ok((taken, slot)) => exec(node, Arc::new(taken), slot, caller, asker, out).await,
     }
 }
 
@@ -95,7 +98,7 @@ async fn watch(
     for slot in slots {
         let mine = || keys.iter().filter(|key| slot_of(key) == slot);
         let request = watch_request(slot, mine());
-        let reply = ask(node, view.partition_of_slot(slot), request, caller, asker).await;
+        let reply = ask(node, view.partition_of_slot(slot), request[..].into(), caller, asker).await;
         let reply = reply.flat();
         let (since, swaps) = position(&reply).ok_or_else(|| error_text(&reply))?;
         for key in mine() {
@@ -121,36 +124,53 @@ fn error_text(reply: &[u8]) -> Vec<u8> {
 
 async fn exec(
     node: &Arc<Node>,
-    taken: &Taken,
+    taken: Arc<Taken>,
     slot: Option<u16>,
     caller: Caller,
     asker: &mut Asker<'_>,
-    out: &mut BytesMut,
+    out: &mut Rope,
 ) {
-    let mut unit = None;
-    if let Some(slot) = slot {
-        let partition = node.view().partition_of_slot(slot);
-        let reply = ask(node, partition, taken.unit(slot, partition), caller, asker).await.into_bytes();
+    let partition = slot.map(|slot| node.view().partition_of_slot(slot));
+    let mut elements = Bytes::new();
+    if let Some((slot, partition)) = slot.zip(partition) {
+        let queued = Arc::clone(&taken);
+        let unit = aside_if(taken.is_long(), move || queued.unit(slot, partition)).await;
+        let reply = joined(ask(node, partition, unit, caller, asker).await).await;
         match array(&reply) {
-            Some(elements) => unit = Some((partition, elements)),
+            Some(replies) => elements = replies,
             // An error, or nothing because a watched key has changed.
-            None => return out.extend_from_slice(&reply),
+            None => return out.push(reply),
         }
     }
-    ReplyWriter::new(out, caller.version).array(taken.commands().len());
-    let partition = unit.as_ref().map(|(partition, _)| *partition);
-    let mut elements = unit.map_or(Bytes::new(), |(_, elements)| elements);
-    for command in taken.commands() {
-        if command.slot.is_some() || command.is_in_both() && partition.is_some() {
-            let length = reply_length(&elements).unwrap_or(elements.len());
-            let element = elements.split_to(length);
+    let own = run_keyless(node, &taken, partition, asker).await;
+    let is_long = taken.is_long() || elements.len() + own.bytes >= LENGTHY_BYTES;
+    let whole = aside_if(is_long, move || {
+        let (mut whole, mut own) = (Rope::new(), own.replies.into_iter());
+        ReplyWriter::holding(&mut whole, caller.version).array(taken.commands().len());
+        for command in taken.commands() {
             if command.slot.is_some() {
-                out.extend_from_slice(&element);
+                whole.push(split_reply(&mut elements));
                 continue;
             }
+            if command.is_in_both() {
+                split_reply(&mut elements);
+            }
+            whole.append(&own.next().unwrap_or_default());
         }
-        run_here(node, command, taken.request(command), partition, asker, out).await;
-    }
+        whole
+    });
+    out.absorb(whole.await);
+}
+
+/// The bytes of a rope in one piece.
+pub(super) async fn joined(rope: Rope) -> Bytes {
+    aside_if(!rope.is_flat() && rope.len() >= LENGTHY_BYTES, || rope.into_bytes()).await
+}
+
+/// Takes the first of some replies.
+pub(super) fn split_reply(replies: &mut Bytes) -> Bytes {
+    let length = reply_length(replies).unwrap_or(replies.len());
+    replies.split_to(length)
 }
 
 /// The elements of an array reply, one after the other.
@@ -162,17 +182,17 @@ pub(super) fn array(reply: &Bytes) -> Option<Bytes> {
 }
 
 /// Asks the primary of a partition, wherever it is by now.
-pub(super) async fn ask(
+async fn ask(
     node: &Arc<Node>,
     partition: PartitionId,
-    request: Bytes,
+    request: Rope,
     caller: Caller,
     asker: &mut Asker<'_>,
 ) -> Rope {
     let mut batch = Batch::new(random());
     batch.begin(node);
     batch.open(0..0, caller);
-    fan::submit(&mut batch, node, &node.view(), partition, request, caller);
+    fan::submit_rope(&mut batch, node, &node.view(), partition, request, caller);
     reply_of(node, &mut batch, &[], asker).await
 }
 
@@ -193,33 +213,61 @@ pub(in crate::dispatch) async fn reply_of(
     reply
 }
 
-/// Runs a queued command that is not about keys.
-pub(super) async fn run_here(
+/// What the commands of a transaction have answered that are not about keys.
+#[derive(Default)]
+pub(super) struct Keyless {
+    /// In their order.
+    pub replies: Vec<Rope>,
+    /// Of all.
+    pub bytes: usize,
+}
+
+/// Runs those commands, behind the unit of `partition` if there was one.
+pub(super) async fn run_keyless(
+    node: &Arc<Node>,
+    taken: &Taken,
+    partition: Option<PartitionId>,
+    asker: &mut Asker<'_>,
+) -> Keyless {
+    let (mut keyless, mut effort) = (Keyless::default(), Effort::default());
+    for command in taken.commands().iter().filter(|command| command.slot.is_none()) {
+        let (began, mut reply) = (node.clock().now(), Rope::new());
+        run_here(node, command, joined(taken.request(command)).await, partition, asker, &mut reply).await;
+        keyless.bytes += reply.len();
+        keyless.replies.push(reply);
+        effort.add(node.clock().now().since(began));
+        effort.rest().await;
+    }
+    keyless
+}
+
+async fn run_here(
     node: &Arc<Node>,
     command: &Queued,
     request: Bytes,
     partition: Option<PartitionId>,
     asker: &mut Asker<'_>,
-    out: &mut BytesMut,
+    out: &mut Rope,
 ) {
     let mut parser = RequestParser::unlimited();
     let args = parser.whole(&request).expect("a request that was parsed before it was queued");
     let caller = asker.session.caller(node.config().cluster.consistency);
     if command.flushes() {
-        return databases::flush(node, command.spec, &args, partition, caller, asker, out).await;
+        return databases::flush(node, command.spec, &args, partition, caller, asker, out.copied_mut()).await;
     }
     if alone::runs_alone(command.spec, &args) || functions::must_ask(node, command.spec, &args) {
         return Box::pin(alone::run(node, command.spec, &args, caller, asker, out)).await;
     }
     let mut batch = Batch::new(random());
     batch.begin(node);
+    batch.set_source(Source::of(request.clone()));
     batch.open(0..request.len(), caller);
     let view = node.view();
     asker.session.is_executing = true;
     keyless::run(&mut batch, node, &view, command.spec, &args, caller, asker);
     asker.session.is_executing = false;
     batch.means.looks.ran(command.spec.id, batch.ends_with_error());
-    reply_of(node, &mut batch, &request, asker).await.copy_to(out);
+    *out = reply_of(node, &mut batch, &request, asker).await;
 }
 
 #[cfg(test)]

@@ -14,14 +14,16 @@ use korum_protocol::resp::Args;
 
 use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
-use super::fan::submit;
+use super::fan::submit_rope;
 use super::keyless::Asker;
 use super::route::{NOT_SERVED, Port, Route, route};
 use super::scripts;
 use crate::node::Node;
+use crate::store::Source;
 use queue::Taken;
 
 pub mod apart;
+mod bulks;
 mod queue;
 mod several;
 
@@ -76,7 +78,8 @@ pub fn queue(
         return batch.reply(caller.version).error(WATCH_INSIDE);
     }
     let slot = check(node, view, spec, args, caller);
-    match slot.and_then(|place| push(node, spec, args, place, asker).map_err(Into::into)) {
+    match slot.and_then(|place| push(node, spec, args, &batch.means.source, place, asker).map_err(Into::into))
+    {
         Ok(()) => batch.reply(caller.version).simple("QUEUED"),
         Err(text) => {
             asker.session.transaction.fail();
@@ -91,21 +94,22 @@ fn push(
     node: &Node,
     spec: &'static CommandSpec,
     args: &Args<'_>,
+    source: &Source,
     (slot, is_split): (Option<u16>, bool),
     asker: &mut Asker<'_>,
 ) -> Result<(), &'static str> {
     let transaction = &mut asker.session.transaction;
     match scripts::with_source(node, spec.id, args) {
-        None => transaction.push(spec, args, slot, is_split),
-        Some((spec, name, source)) => {
+        None => transaction.push(spec, args, source, slot, is_split),
+        Some((spec, name, script)) => {
             let rest = args.tail(2);
-            let words = [name, &source].into_iter().chain(rest.iter());
+            let words = [name, &script].into_iter().chain(rest.iter());
             let (mut buffer, mut ranges) = (Vec::new(), Vec::with_capacity(args.len()));
             for word in words {
                 ranges.push(buffer.len()..buffer.len() + word.len());
                 buffer.extend_from_slice(word);
             }
-            transaction.push(spec, &Args::new(&buffer, &ranges), slot, false)
+            transaction.push(spec, &Args::new(&buffer, &ranges), source, slot, false)
         }
     }
 }
@@ -180,7 +184,7 @@ fn exec(batch: &mut Batch, node: &Node, view: &View, caller: Caller, asker: &mut
         Ok((_, None)) => batch.reply(caller.version).array(0),
         Ok((taken, Some(slot))) => {
             let partition = view.partition_of_slot(slot);
-            submit(batch, node, view, partition, taken.unit(slot, partition), caller);
+            submit_rope(batch, node, view, partition, taken.unit(slot, partition), caller);
         }
     }
 }

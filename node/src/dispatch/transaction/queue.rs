@@ -5,18 +5,22 @@
 
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::id::Position;
 use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::encode_header;
+use korum_protocol::rope::Rope;
 
-use crate::command::unit::{UnitWriter, Watched, put_bulks};
+use super::bulks::Bulks;
+use crate::command::LENGTHY_BYTES;
+use crate::command::unit::{UnitWriter, Watched};
+use crate::store::Source;
 
 /// Commands of one transaction: some ten milliseconds under its partition's lock.
 pub const COMMANDS_MAX: usize = 65_536;
-/// Bytes of the queued commands, with what each argument costs beside its own: some milliseconds to copy, and a unit
-/// that writes them fits into one message to replicas with what the last command may add.
+/// Bytes of the queued commands, with what each argument costs beside its own: a unit that writes them fits into one
+/// message to replicas with what the last command may add.
 pub const BYTES_MAX: usize = 32 << 20;
 /// Watched keys of one connection: each is compared with the whole backlog of its partition.
 pub const WATCHED_MAX: usize = 1024;
@@ -24,6 +28,9 @@ pub const WATCHED_MAX: usize = 1024;
 pub const WATCHED_BYTES_MAX: usize = 17 << 20;
 /// Bytes that are counted for each argument, and each command, beside what it says.
 const OVERHEAD_BYTES: usize = 16;
+
+/// To find a command its place in a unit takes as long as to copy so many bytes.
+const PLANNED_BYTES: usize = 500;
 
 const TOO_LARGE: &str = "ERR the transaction is too large; split it into smaller ones";
 const TOO_MANY_WATCHED: &str = "ERR too many watched keys; see UNWATCH";
@@ -40,8 +47,7 @@ pub struct Transaction {
 #[derive(Clone, Debug, Default)]
 struct Queue {
     commands: Vec<Queued>,
-    /// The arguments of all commands, as bulk strings.
-    bulks: BytesMut,
+    bulks: Bulks,
     bytes: usize,
     has_failed: bool,
 }
@@ -116,7 +122,7 @@ impl Transaction {
             )
     }
 
-    /// Queues a command, whose keys have this slot; `is_split`: and others.
+    /// Queues a command, whose keys have this slot; `is_split`: and others. Its arguments may be parts of `source`.
     ///
     /// # Errors
     /// With the text of the error reply when it does not fit any more.
@@ -124,6 +130,7 @@ impl Transaction {
         &mut self,
         spec: &'static CommandSpec,
         args: &Args<'_>,
+        source: &Source,
         slot: Option<u16>,
         is_split: bool,
     ) -> Result<(), &'static str> {
@@ -133,9 +140,7 @@ impl Transaction {
             return Err(TOO_LARGE);
         }
         queue.bytes += bytes;
-        let start = queue.bulks.len();
-        put_bulks(args.iter(), &mut queue.bulks);
-        let bulks = start..queue.bulks.len();
+        let bulks = queue.bulks.push(args, source);
         queue.commands.push(Queued { spec, arguments: args.len(), bulks, slot, is_split });
         Ok(())
     }
@@ -211,6 +216,12 @@ impl Taken {
         self.queue.has_failed
     }
 
+    /// It is so much that making requests of it is lengthy.
+    #[must_use]
+    pub fn is_long(&self) -> bool {
+        self.queue.bytes + PLANNED_BYTES * self.queue.commands.len() >= LENGTHY_BYTES
+    }
+
     /// The commands, in order.
     #[must_use]
     pub fn commands(&self) -> &[Queued] {
@@ -234,20 +245,21 @@ impl Taken {
     /// The request that executes the commands with keys on their partition. What is to be removed everywhere is
     /// removed there in its place, so that it is not removed after what came behind it.
     #[must_use]
-    pub fn unit(&self, slot: u16, partition: u16) -> Bytes {
+    pub fn unit(&self, slot: u16, partition: u16) -> Rope {
         let mut writer = UnitWriter::default();
         let mut reads_only = true;
-        let number = partition.to_string();
-        for command in self.commands() {
-            if command.flushes() {
+        let is_sent = |command: &Queued| command.slot.is_some() || command.spec.id == CommandId::Select;
+        for row in self.commands().chunk_by(|one, next| is_sent(one) && is_sent(next)) {
+            if row[0].flushes() {
+                let number = partition.to_string();
                 let words: [&[u8]; 4] = [b"KORUM", b"CLEAR", number.as_bytes(), b"DB"];
-                writer.push_words(&words[..if command.spec.id == CommandId::FlushDb { 4 } else { 3 }]);
+                let count = if row[0].spec.id == CommandId::FlushDb { 4 } else { 3 };
+                writer.push_words(&words[..count], &Source::none());
                 reads_only = false;
-            } else if command.spec.id == CommandId::Select {
-                writer.push(command.arguments, self.bulks(command));
-            } else if command.slot.is_some() {
-                writer.push(command.arguments, self.bulks(command));
-                reads_only &= command.spec.flags.contains(Flags::READONLY);
+            } else if is_sent(&row[0]) {
+                self.put(row, &mut writer);
+                let mut with_keys = row.iter().filter(|command| command.slot.is_some());
+                reads_only &= with_keys.all(|command| command.spec.flags.contains(Flags::READONLY));
             }
         }
         let watched: Vec<Watched> = self.watched.iter().map(|(watched, _)| watched.clone()).collect();
@@ -256,17 +268,18 @@ impl Taken {
 
     /// One of the commands as a request of its own.
     #[must_use]
-    pub fn request(&self, command: &Queued) -> Bytes {
-        let bulks = self.bulks(command);
-        let mut request = BytesMut::with_capacity(bulks.len() + 16);
-        encode_header(b'*', command.arguments, &mut request);
-        request.extend_from_slice(bulks);
-        request.freeze()
+    pub fn request(&self, command: &Queued) -> Rope {
+        let mut request = Rope::new();
+        encode_header(b'*', command.arguments, request.copied_mut());
+        self.queue.bulks.put(command.bulks.clone(), &mut request);
+        request
     }
 
-    /// The arguments of one of the commands, as bulk strings.
-    pub(super) fn bulks(&self, command: &Queued) -> &[u8] {
-        &self.queue.bulks[command.bulks.clone()]
+    /// Appends commands that were queued one behind the other to a unit.
+    pub(super) fn put(&self, row: &[Queued], writer: &mut UnitWriter) {
+        let Some((first, last)) = row.first().zip(row.last()) else { return };
+        let counts = row.iter().map(|command| command.arguments);
+        writer.push(counts, |body| self.queue.bulks.put(first.bulks.start..last.bulks.end, body));
     }
 }
 
@@ -293,7 +306,13 @@ mod tests {
             ranges.push(buffer.len()..buffer.len() + word.len());
             buffer.extend_from_slice(word);
         }
-        transaction.push(lookup(words[0]).unwrap(), &Args::new(&buffer, &ranges), slot, false)
+        transaction.push(
+            lookup(words[0]).unwrap(),
+            &Args::new(&buffer, &ranges),
+            &Source::none(),
+            slot,
+            false,
+        )
     }
 
     #[test]
@@ -314,12 +333,13 @@ mod tests {
             (taken.slot(), taken.has_failed(), transaction.sizes()),
             (Ok(Some(7)), false, (None, 0, 0))
         );
-        let requests: Vec<Bytes> = taken.commands().iter().map(|command| taken.request(command)).collect();
+        let requests: Vec<Bytes> =
+            taken.commands().iter().map(|command| taken.request(command).into_bytes()).collect();
         assert_eq!(
             requests[1..],
             [&b"*1\r\n$4\r\nping\r\n"[..], b"*3\r\n$3\r\nset\r\n$1\r\na\r\n$1\r\n1\r\n"]
         );
-        assert!(taken.unit(7, 1).starts_with(b"*10\r\n$5\r\nKORUM\r\n$4\r\nEXEC\r\n$1\r\n7\r\n"));
+        assert!(taken.unit(7, 1).copied().starts_with(b"*10\r\n$5\r\nKORUM\r\n$4\r\nEXEC\r\n$1\r\n7\r\n"));
         assert!(transaction.take().is_none());
     }
 
@@ -330,7 +350,7 @@ mod tests {
             for words in words {
                 push(&mut transaction, words, (words.len() > 1).then_some(7)).unwrap();
             }
-            transaction.take().unwrap().unit(7, 3)
+            transaction.take().unwrap().unit(7, 3).into_bytes()
         };
         let contains = |request: &Bytes, text: &str| String::from_utf8_lossy(request).contains(text);
         let reads = unit(&[&[b"get", b"a"], &[b"dbsize"]]);

@@ -12,30 +12,37 @@
 //! a change that comes after the question stops the unit of its own slot alone.
 
 use std::collections::HashMap;
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use korum_protocol::command::{CommandId, Flags};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::request::{Parsed, RequestParser};
-use korum_protocol::resp::{Args, ReplyWriter, reply_length};
+use korum_protocol::resp::request::RequestParser;
+use korum_protocol::resp::{Args, ReplyWriter};
+use korum_protocol::rope::Rope;
 
 use super::super::assemble::{UNKNOWN, integer};
 use super::super::batch::Batch;
 use super::super::caller::Caller;
-use super::super::fan::submit;
+use super::super::fan::submit_rope;
 use super::super::keyless::Asker;
 use super::super::route::Port;
-use super::apart::{array, reply_of, run_here};
-use super::queue::{Crossing, Taken};
+use super::apart::{self, array, reply_of, run_keyless, split_reply};
+use super::queue::{Crossing, Queued, Taken};
 use super::{CROSS_SLOT, take};
+use crate::command::LENGTHY_BYTES;
 use crate::command::names::select;
 use crate::command::string::REPLY_TOO_LARGE;
 use crate::command::unit::{UnitWriter, Watched};
 use crate::env::random::random;
+use crate::executor::aside_if;
 use crate::node::Node;
-use crate::store::Databases;
+use crate::store::{Databases, Source};
+
+/// Units of one batch.
+const UNITS_AT_ONCE: usize = 1024;
 
 /// The answer to the commands of a slot that were not executed, while those of other slots were.
 const CHANGED: &[u8] =
@@ -67,14 +74,8 @@ struct Unit {
     silent: Vec<usize>,
 }
 
-/// The last `SELECT` that means a database: the others change nothing.
-#[derive(Clone, Copy)]
-struct Chosen<'t> {
-    /// Which it is, from 1 on; 0: there was none yet.
-    number: usize,
-    /// Its arguments.
-    bulks: &'t [u8],
-}
+/// The last `SELECT` that means a database, and which of them it is, from 1 on: the others change nothing.
+type Chosen<'t> = Option<(usize, &'t Queued)>;
 
 /// Where the reply to a command comes from.
 #[derive(PartialEq, Eq, Debug)]
@@ -96,32 +97,33 @@ impl Plan {
             plan.units[at].watched.push(watched.clone());
         }
         // Removing everything in the middle of other units of the same partition has no place of its own.
-        if taken.commands().iter().any(super::queue::Queued::flushes) {
+        if taken.commands().iter().any(Queued::flushes) {
             return Err(Crossing);
         }
-        let mut chosen = Chosen { number: 0, bulks: &[] };
+        let mut chosen: Chosen<'_> = None;
         for command in taken.commands() {
             let Some(slot) = command.slot else {
-                if command.spec.id == CommandId::Select && means_one(&taken.request(command), databases) {
-                    chosen = Chosen { number: chosen.number + 1, bulks: taken.bulks(command) };
+                if command.spec.id == CommandId::Select
+                    && means_one(&taken.request(command).flat(), databases)
+                {
+                    chosen = Some((chosen.map_or(1, |(number, _)| number + 1), command));
                 }
                 plan.places.push(Place::Apart);
                 continue;
             };
             let writes = !command.spec.flags.contains(Flags::READONLY);
-            let request = taken.request(command);
-            let mut parser = RequestParser::unlimited();
-            let is_split = command.is_split && matches!(parser.parse(&request), Ok(Parsed::Request { .. }));
             let width = if command.spec.id == CommandId::MSet { 2 } else { 1 };
-            let args = parser.args(&request);
             // One that lacks an argument says so itself.
-            if !is_split || !(args.len() - 1).is_multiple_of(width) {
+            if !command.is_split || !(command.arguments - 1).is_multiple_of(width) {
                 let at = plan.unit(slot, &mut places);
-                plan.units[at].select(chosen);
-                plan.units[at].push(writes, |writer| writer.push(command.arguments, taken.bulks(command)));
+                plan.units[at].select(taken, chosen);
+                plan.units[at].push(writes, |writer| taken.put(from_ref(command), writer));
                 plan.places.push(Place::Unit(at));
                 continue;
             }
+            let (request, mut parser) = (Source::joined(taken.request(command)), RequestParser::unlimited());
+            let args =
+                parser.whole(request.buffer()).expect("a request that was parsed before it was queued");
             let mut parts: Vec<(usize, Vec<usize>)> = Vec::new();
             let mut known = HashMap::new();
             for (number, key) in (1..args.len()).step_by(width).enumerate() {
@@ -134,8 +136,8 @@ impl Plan {
             }
             for (at, numbers) in &parts {
                 let words = words_of(&args, width, numbers);
-                plan.units[*at].select(chosen);
-                plan.units[*at].push(writes, |writer| writer.push_words(&words));
+                plan.units[*at].select(taken, chosen);
+                plan.units[*at].push(writes, |writer| writer.push_words(&words, &request));
             }
             plan.places.push(Place::Split(parts));
         }
@@ -175,20 +177,20 @@ impl Unit {
     }
 
     /// Tells it of the database of its next command.
-    fn select(&mut self, chosen: Chosen<'_>) {
-        if self.selected != chosen.number {
+    fn select(&mut self, taken: &Taken, chosen: Chosen<'_>) {
+        if let Some((number, select)) = chosen.filter(|(number, _)| *number != self.selected) {
             self.silent.push(self.commands);
-            self.push(false, |writer| writer.push(2, chosen.bulks));
-            self.selected = chosen.number;
+            self.push(false, |writer| taken.put(from_ref(select), writer));
+            self.selected = number;
         }
     }
 
-    fn request(self) -> (u16, Bytes) {
+    fn request(self) -> (u16, Rope) {
         (self.slot, self.writer.finish(self.slot, &self.watched, !self.writes))
     }
 
     /// Asks only whether the watched keys have changed.
-    fn question(&self) -> (u16, Bytes) {
+    fn question(&self) -> (u16, Rope) {
         (self.slot, UnitWriter::default().finish(self.slot, &self.watched, true))
     }
 }
@@ -236,27 +238,46 @@ impl Answer {
 /// Runs `EXEC`; the reply is appended to `out`.
 ///
 /// Dropping it loses the reply, and the commands without keys that have not run yet.
-pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>, out: &mut BytesMut) {
+pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>, out: &mut Rope) {
     let taken = match take(asker) {
-        Ok(taken) => taken,
-        Err(text) => return ReplyWriter::new(out, caller.version).error(&text),
+        Ok(taken) => Arc::new(taken),
+        Err(text) => return ReplyWriter::holding(out, caller.version).error(&text),
     };
-    let Ok(Plan { units, places }) = Plan::of(&taken, &node.databases()) else {
-        return ReplyWriter::new(out, caller.version).error(CROSS_SLOT);
+    let (queued, databases) = (Arc::clone(&taken), node.databases());
+    let Ok(Plan { mut units, places }) =
+        aside_if(taken.is_long(), move || Plan::of(&queued, &databases)).await
+    else {
+        return ReplyWriter::holding(out, caller.version).error(CROSS_SLOT);
     };
-    let silent: Vec<Vec<usize>> = units.iter().map(|unit| unit.silent.clone()).collect();
-    let answers = match run_units(node, units, caller, asker).await {
-        Ok(answers) => answers,
-        Err(reply) => return out.extend_from_slice(&reply),
+    let silent: Vec<Vec<usize>> = units.iter_mut().map(|unit| std::mem::take(&mut unit.silent)).collect();
+    let replies = match run_units(node, units, taken.is_long(), caller, asker).await {
+        Ok(replies) => replies,
+        Err(reply) => return out.push(reply),
     };
-    let answers = answers.into_iter().zip(&silent);
-    let mut answers: Vec<Answer> = answers.map(|(reply, silent)| Answer::of(reply, silent)).collect();
-    let start = out.len();
-    ReplyWriter::new(out, caller.version).array(places.len());
-    for (command, place) in taken.commands().iter().zip(&places) {
+    let own = run_keyless(node, &taken, None, asker).await;
+    let is_long =
+        taken.is_long() || replies.iter().map(Bytes::len).sum::<usize>() + own.bytes >= LENGTHY_BYTES;
+    let whole = aside_if(is_long, move || {
+        let answers = replies.into_iter().zip(&silent).map(|(reply, silent)| Answer::of(reply, silent));
+        assembled(&taken, &places, answers.collect(), own.replies, caller)
+    });
+    out.absorb(whole.await);
+}
+
+/// The reply to the whole, of what its units and its commands without keys (`own`) have answered.
+fn assembled(
+    taken: &Taken,
+    places: &[Place],
+    mut answers: Vec<Answer>,
+    own: Vec<Rope>,
+    caller: Caller,
+) -> Rope {
+    let (mut whole, mut own) = (Rope::new(), own.into_iter());
+    ReplyWriter::holding(&mut whole, caller.version).array(places.len());
+    for (command, place) in taken.commands().iter().zip(places) {
         let reply = match place {
             Place::Apart => {
-                run_here(node, command, taken.request(command), None, asker, out).await;
+                whole.append(&own.next().unwrap_or_default());
                 continue;
             }
             Place::Unit(at) => answers[*at].next(),
@@ -265,25 +286,27 @@ pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>,
                 joined(command.spec.id, parts, &replies, caller)
             }
         };
-        if out.len() - start + reply.len() <= BULK_BYTES_MAX {
-            out.extend_from_slice(&reply);
+        if whole.len() + reply.len() <= BULK_BYTES_MAX {
+            whole.push(reply);
         } else {
-            ReplyWriter::new(out, caller.version).error(REPLY_TOO_LARGE);
+            ReplyWriter::holding(&mut whole, caller.version).error(REPLY_TOO_LARGE);
         }
     }
+    whole
 }
 
 /// Runs the units; the reply of each, or the reply to the whole if nothing was executed.
 async fn run_units(
     node: &Arc<Node>,
     units: Vec<Unit>,
+    is_long: bool,
     caller: Caller,
     asker: &mut Asker<'_>,
 ) -> Result<Vec<Bytes>, Bytes> {
     // They are the first.
     let guards = units.iter().take_while(|unit| !unit.watched.is_empty()).count();
     if guards > 1 {
-        let questions = units[..guards].iter().map(Unit::question).collect();
+        let questions: Vec<_> = units[..guards].iter().map(Unit::question).collect();
         let replies = ask_all(node, questions, caller, asker).await;
         if let Some(reply) = replies.into_iter().find(|reply| array(reply).is_none()) {
             return Err(reply);
@@ -294,45 +317,55 @@ async fn run_units(
     let mut others = Vec::new();
     for (at, unit) in units.into_iter().enumerate() {
         if Some(at) == first {
-            let reply = ask_all(node, vec![unit.request()], caller, asker).await.pop().unwrap_or_default();
+            let request = aside_if(is_long, || unit.request()).await;
+            let reply = ask_all(node, vec![request], caller, asker).await.pop().unwrap_or_default();
             if array(&reply).is_none() {
                 return Err(reply);
             }
             replies[at] = reply;
         } else if unit.commands > 0 {
-            others.push((at, unit.request()));
+            others.push((at, unit));
         }
     }
-    let (places, requests): (Vec<usize>, Vec<_>) = others.into_iter().unzip();
+    let (places, others): (Vec<usize>, Vec<_>) = others.into_iter().unzip();
+    let requests = aside_if(is_long, || others.into_iter().map(Unit::request).collect()).await;
     for (at, reply) in places.into_iter().zip(ask_all(node, requests, caller, asker).await) {
         replies[at] = reply;
     }
     Ok(replies)
 }
 
-/// Runs requests on the partitions of their slots, all at once, and waits for the replies.
+/// Runs requests on the partitions of their slots, as many at once as a batch takes, and waits for the replies.
 async fn ask_all(
     node: &Arc<Node>,
-    requests: Vec<(u16, Bytes)>,
+    requests: Vec<(u16, Rope)>,
     caller: Caller,
     asker: &mut Asker<'_>,
 ) -> Vec<Bytes> {
-    let mut batch = Batch::new(random());
-    batch.begin(node);
-    let view = node.view();
-    let count = requests.len();
-    for (slot, request) in requests {
-        batch.open(0..0, caller);
-        submit(&mut batch, node, &view, view.partition_of_slot(slot), request, caller);
+    let (mut batch, mut replies, mut requests) = (Batch::new(random()), Vec::new(), requests.into_iter());
+    loop {
+        batch.begin(node);
+        let (view, mut bytes) = (node.view(), 0);
+        while batch.len() < UNITS_AT_ONCE
+            && bytes < LENGTHY_BYTES
+            && !batch.is_closed()
+            && !batch.is_tired(node)
+            && let Some((slot, request)) = requests.next()
+        {
+            bytes += request.len();
+            batch.open(0..0, caller);
+            submit_rope(&mut batch, node, &view, view.partition_of_slot(slot), request, caller);
+        }
+        let count = batch.len();
+        let mut all = apart::joined(reply_of(node, &mut batch, &[], asker).await).await;
+        let is_long = all.len() >= LENGTHY_BYTES;
+        let split = move || (0..count).map(|_| split_reply(&mut all)).collect::<Vec<_>>();
+        replies.extend(aside_if(is_long, split).await);
+        if requests.len() == 0 {
+            return replies;
+        }
+        tokio::task::yield_now().await;
     }
-    let mut replies = reply_of(node, &mut batch, &[], asker).await.into_bytes();
-    (0..count).map(|_| split_reply(&mut replies)).collect()
-}
-
-/// Takes the first of some replies.
-fn split_reply(replies: &mut Bytes) -> Bytes {
-    let length = reply_length(replies).unwrap_or(replies.len());
-    replies.split_to(length)
 }
 
 /// The reply to a command that was split, of those to its parts; the gravest error, if there is one.

@@ -27,7 +27,7 @@ fn queued(commands: &[(&str, usize)], watched: &[&str]) -> Taken {
         let slot = slots.first().copied().filter(|_| *width > 0);
         let is_split = *width > 0 && slots.iter().any(|other| Some(*other) != slot);
         let spec = lookup(line.split(' ').next().unwrap().as_bytes()).unwrap();
-        transaction.push(spec, &args, slot, is_split).unwrap();
+        transaction.push(spec, &args, &Source::none(), slot, is_split).unwrap();
     }
     for key in watched {
         transaction.watch(key.as_bytes(), slot_of(key.as_bytes()), SINCE, 0).unwrap();
@@ -39,10 +39,9 @@ fn queued(commands: &[(&str, usize)], watched: &[&str]) -> Taken {
 /// The commands of a unit, as lines.
 fn lines(unit: Unit) -> (bool, usize, Vec<String>) {
     let writes = unit.writes;
-    let (_, request) = unit.request();
+    let request = unit.request().1.into_bytes();
     let mut parser = RequestParser::unlimited();
-    assert_eq!(parser.parse(&request), Ok(Parsed::Request { consumed: request.len() }));
-    let unit = crate::command::unit::Unit::read(parser.args(&request)).expect("a unit");
+    let unit = crate::command::unit::Unit::read(parser.whole(&request).expect("a request")).expect("a unit");
     let line = |args: Args<'_>| args.iter().map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ");
     (writes, unit.watched().count(), unit.commands().map(line).collect())
 }
@@ -96,7 +95,7 @@ fn each_unit_has_the_watched_keys_of_its_slot_and_can_ask_for_them_alone() {
     };
     let (slot, question) = plan.units[1].question();
     assert_eq!(slot, slot_of(b"b"));
-    assert!(question.starts_with(b"*5\r\n$5\r\nKORUM\r\n$7\r\nEXEC-RO\r\n"), "{question:?}");
+    assert!(question.copied().starts_with(b"*5\r\n$5\r\nKORUM\r\n$7\r\nEXEC-RO\r\n"), "{question:?}");
     let units: Vec<_> = plan.units.into_iter().map(lines).collect();
     assert_eq!(
         units,

@@ -239,10 +239,10 @@ impl Connection {
                 Fate::Left(After::Alone(spec, length))
             }
             Ok(spec) if self.session.transaction.queues(spec) => {
-                self.show(spec, args);
-                self.batch.open(range, caller);
-                let mut asker = Asker { session: &mut self.session, client: &self.place.client };
-                transaction::queue(&mut self.batch, &self.node, view, spec, args, caller, &mut asker);
+                if length >= LARGE_REQUEST_BYTES {
+                    return Fate::Left(After::Large(spec, length));
+                }
+                self.queue(view, spec, range, args, caller);
                 Fate::Run(Some(spec.full_name))
             }
             Ok(spec) if self.batch.ends_before(spec) => Fate::Left(After::Continue),
@@ -268,6 +268,21 @@ impl Connection {
                 Fate::Run(None)
             }
         }
+    }
+
+    /// Queues a command of a transaction.
+    pub(in crate::net) fn queue(
+        &mut self,
+        view: &View,
+        spec: &'static CommandSpec,
+        request: Range<usize>,
+        args: &Args<'_>,
+        caller: Caller,
+    ) {
+        self.show(spec, args);
+        self.batch.open(request, caller);
+        let mut asker = Asker { session: &mut self.session, client: &self.place.client };
+        transaction::queue(&mut self.batch, &self.node, view, spec, args, caller, &mut asker);
     }
 
     fn refuse(&mut self, range: Range<usize>, args: &Args<'_>, caller: Caller, text: Vec<u8>) {

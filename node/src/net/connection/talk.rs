@@ -170,6 +170,7 @@ impl Connection {
                 }
                 Heard::Bytes(count) => {
                     self.count_read(count);
+                    self.turn.iter_mut().for_each(|turn| turn.has_read(count));
                     if count > READ_BYTES {
                         tokio::task::yield_now().await;
                     }
@@ -218,14 +219,6 @@ impl Connection {
         let heard = turn.wait_for(self.listen()).await;
         self.turn = Some(turn);
         heard
-    }
-
-    /// A request has left the input. If it had a turn, its room is for the next one, of whichever client.
-    #[inline]
-    pub(super) fn end_turn(&mut self) {
-        if self.turn.take().is_some() {
-            self.input = BytesMut::from(&self.input[..]);
-        }
     }
 
     /// It has begun to listen or to watch while its user changed, so that nobody has asked the new rules.

@@ -91,7 +91,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
             let mut batch = spare.take().unwrap_or_else(|| Batch::new(random()).within(tenure.clone()));
             let body = frame.body.clone();
             let patience = node.config().limits.patience(frame.body.len());
-            let id = run_frame(&node, &mut batch, frame.body, peer.node).await?;
+            let id = run_frame(&node, &mut batch, frame.body, peer.node)?;
             let requests = if batch.is_closed() { body.slice(HEAD_BYTES..) } else { Bytes::new() };
             node.discard(Some(body).filter(|body| body.len() > PIECE_BYTES).into_iter().collect::<Garbage>());
             batch.count_looks(&node);
@@ -187,12 +187,7 @@ fn run_told(node: &Node, peer: NodeId, number: u64, body: &Bytes) -> Result<(), 
 }
 
 /// Runs one frame's requests, as far as they can run at once.
-async fn run_frame(
-    node: &Arc<Node>,
-    batch: &mut Batch,
-    mut body: Bytes,
-    peer: NodeId,
-) -> Result<u64, String> {
+fn run_frame(node: &Arc<Node>, batch: &mut Batch, mut body: Bytes, peer: NodeId) -> Result<u64, String> {
     // One that came in pieces is an allocation of its own.
     let is_large = body.len() > PIECE_BYTES;
     let id = body.try_get_u64().map_err(|error| error.to_string())?;
@@ -201,15 +196,13 @@ async fn run_frame(
     let caller = Caller::forwarded(caller, peer).ok_or("unknown kind of caller")?;
     // The node that took the request in has checked it against its limits.
     let mut parser = RequestParser::unlimited();
-    let mut source = if is_large { Source::of(body.clone()) } else { Source::none() };
     let mut start = 0;
-    let mut has_begun = false;
     // What comes behind something that is handed back is handed back too: it would overtake it.
     let mut hands_back = false;
     let takes_short_rows = !is_large && caller.database == 0 && !node.live.measures(true);
-    if takes_short_rows {
-        batch.begin(node);
-        has_begun = true;
+    batch.begin(node);
+    if is_large {
+        batch.set_source(Source::of(body.clone()));
     }
     while start < body.len() {
         if takes_short_rows && !hands_back && batch.takes_short_rows(caller) {
@@ -225,15 +218,6 @@ async fn run_frame(
             Ok(Parsed::Request { consumed }) => {
                 let range = start..start + consumed;
                 let args = parser.args(&body[range.clone()]);
-                if consumed > PIECE_BYTES {
-                    let ranges = args.ranges().iter().map(|range| start + range.start..start + range.end);
-                    source.copy_out(ranges).await;
-                }
-                // Not before all of what is awaited: the batch reads the clock.
-                if !std::mem::replace(&mut has_begun, true) {
-                    batch.begin(node);
-                    batch.set_source(std::mem::take(&mut source));
-                }
                 let view = node.view_guard();
                 batch.open(range, caller);
                 let spec = resolve(&args);

@@ -44,8 +44,8 @@ const LIST_INSERT: u8 = 6;
 const LIST_REMOVE_FROM_FRONT: u8 = 7;
 const LIST_REMOVE_FROM_BACK: u8 = 8;
 
-/// Appends a change. An item that it brings to a hash or a list stands last, and is left to `put_item`.
-pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, put_item: impl FnOnce(&mut BytesMut, &[u8])) {
+/// Appends a change. What it brings to its collection, and may be long, is left to `put_item`.
+pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl FnMut(&mut BytesMut, &[u8])) {
     out.put_u8(change.kind() as u8);
     match *change {
         Change::Hash(HashChange::Set { field, value }) => {
@@ -63,10 +63,10 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, put_item: impl FnOnce
             deadline_ms.into_iter().for_each(|deadline| put_varint(out, deadline));
         }
         Change::List(change) => put_list(out, &change, put_item),
-        Change::Stream(change) => stream::put(out, &change),
+        Change::Stream(change) => stream::put(out, &change, put_item),
         Change::Set(SetChange::Add { member }) => {
             out.put_u8(SET_ADD);
-            put_bytes(out, member);
+            put_item(out, member);
         }
         Change::Set(SetChange::Remove { member }) => {
             out.put_u8(SET_REMOVE);
@@ -74,7 +74,7 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, put_item: impl FnOnce
         }
         Change::SortedSet(SortedSetChange::Put { member, score }) => {
             out.put_u8(SORTED_SET_PUT);
-            put_bytes(out, member);
+            put_item(out, member);
             out.put_slice(&score.to_bytes());
         }
         Change::SortedSet(SortedSetChange::Remove { member }) => {

@@ -182,12 +182,16 @@ impl Effects {
 
     /// Something happened inside a collection.
     pub fn change(&mut self, place: Place<'_>, change: Change<'_>) {
-        match change.long_item() {
-            Some(item) => {
-                self.push_held(place, |out| Effect::encode_change(place.key, &change, item.to_bytes(), out))
-            }
-            None => self.push(Some(place.position), &Effect::Change { key: place.key, change }),
-        }
+        self.change_from(place, change, &Source::none());
+    }
+
+    /// The same, where its strings may be parts of `source`.
+    pub fn change_from(&mut self, place: Place<'_>, change: Change<'_>, source: &Source) {
+        let hold = |string: &[u8]| match change.long_item() {
+            Some(item) => Some(item.to_bytes()),
+            None => source.kept(string),
+        };
+        self.push_held(place, |out| Effect::encode_change(place.key, &change, hold, out));
     }
 
     /// The key has this deadline now.

@@ -252,11 +252,27 @@ impl<'a> Effect<'a> {
         out.push(string);
     }
 
-    /// Appends a `Change` whose long item is held on to.
-    fn encode_change(key: &[u8], change: &Change<'_>, item: Bytes, out: &mut Rope) {
+    /// Appends a `Change`; what `hold` gives for a string of it is held on to instead of that being copied.
+    fn encode_change(key: &[u8], change: &Change<'_>, hold: impl Fn(&[u8]) -> Option<Bytes>, out: &mut Rope) {
+        let (start, mut held) = (out.copied().len(), Vec::new());
         put_key(out.copied_mut(), CHANGE, key);
-        change::put(out.copied_mut(), change, |out, item| put_varint(out, item.len() as u64));
-        out.push(item);
+        change::put(out.copied_mut(), change, |out, string| match hold(string) {
+            Some(long) => {
+                put_varint(out, long.len() as u64);
+                held.push((out.len(), long));
+            }
+            None => put_bytes(out, string),
+        });
+        if held.is_empty() {
+            return;
+        }
+        let (copied, mut from) = (out.copied_mut().split_off(start), 0);
+        for (at, long) in held {
+            out.extend_from_slice(&copied[from..at - start]);
+            out.push(long);
+            from = at - start;
+        }
+        out.extend_from_slice(&copied[from..]);
     }
 
     /// Takes one effect from the front of `input`; after an error `input` stands anywhere.

@@ -24,13 +24,21 @@ const DELIVERIES_SET: u8 = 0;
 const DELIVERIES_MORE: u8 = 1;
 const DELIVERIES_SAME: u8 = 2;
 
-/// Appends a change, the byte that says which one first.
-pub(super) fn put(out: &mut BytesMut, change: &StreamChange<'_>) {
+/// Appends a change, the byte that says which one first. The values of an entry are left to `put_item`.
+pub(super) fn put(
+    out: &mut BytesMut,
+    change: &StreamChange<'_>,
+    mut put_item: impl FnMut(&mut BytesMut, &[u8]),
+) {
     match *change {
         StreamChange::Add { id, fields } => {
             out.put_u8(ADD);
             put_id(out, id);
-            put_bytes(out, fields.bytes());
+            put_varint(out, fields.encoded_bytes() as u64);
+            for (name, value) in fields.iter() {
+                put_bytes(out, name);
+                put_item(out, value);
+            }
         }
         StreamChange::Delete { ids } => {
             out.put_u8(DELETE);
@@ -199,7 +207,7 @@ mod tests {
                 StreamChange::Acknowledge { group, ids },
             ] {
                 let mut out = BytesMut::new();
-                put(&mut out, &change);
+                put(&mut out, &change, put_bytes);
                 let mut input = &out[1..];
                 prop_assert_eq!(take(out[0], &mut input), Ok(change));
                 prop_assert!(input.is_empty());

@@ -12,7 +12,9 @@
 //! does for its nodes with its defaults, so that `~` trims the same entries: that takes the size that Redis' form
 //! of the block would have.
 
-use super::fields::{Entry, Fields, put_number, put_string, take_number, take_string};
+use super::fields::{
+    Entry, Fields, number_bytes, put_number, put_string, string_bytes, take_number, take_string,
+};
 use super::id::StreamId;
 use crate::store::gather::Mover;
 use crate::store::integer;
@@ -39,7 +41,7 @@ pub(super) struct Block {
 impl Block {
     /// A block that begins with this entry.
     pub(super) fn new(id: StreamId, fields: &Fields<'_>) -> Self {
-        let mut bytes = Vec::with_capacity(fields.bytes().len() + 24);
+        let mut bytes = Vec::with_capacity(fields.encoded_bytes() + 24);
         put_number(&mut bytes, fields.len() as u64);
         fields.iter().for_each(|(name, _)| put_string(&mut bytes, name));
         let names: usize = fields.iter().map(|(name, _)| listpack::string(name)).sum();
@@ -68,30 +70,21 @@ impl Block {
         let (pairs, mut names, _) = self.parts();
         let has_names = pairs == fields.len()
             && fields.iter().all(|(name, _)| take_string(&mut names).is_some_and(|known| known == name));
-        let mut entry = Vec::with_capacity(24 + if has_names { 0 } else { fields.bytes().len() });
-        put_number(&mut entry, zigzag(ms));
-        put_number(&mut entry, zigzag(seq));
-        put_number(&mut entry, if has_names { 0 } else { fields.len() as u64 });
+        let head = [zigzag(ms), zigzag(seq), if has_names { 0 } else { fields.len() as u64 }];
+        let strings =
+            || fields.iter().flat_map(|(name, value)| [name, value].into_iter().skip(has_names.into()));
+        let bytes =
+            head.into_iter().map(number_bytes).sum::<usize>() + strings().map(string_bytes).sum::<usize>();
+        self.bytes.reserve(number_bytes(bytes as u64) + bytes);
+        put_number(&mut self.bytes, bytes as u64);
+        head.into_iter().for_each(|number| put_number(&mut self.bytes, number));
+        strings().for_each(|string| put_string(&mut self.bytes, string));
         // Flags, differences and the number of items behind; then the items.
         let count = fields.len() as i64;
         let mut listpack_bytes = listpack::integer(0) + listpack::integer(ms) + listpack::integer(seq);
         listpack_bytes += listpack::integer(3 + if has_names { count } else { 2 * count + 1 });
-        if has_names {
-            let values: usize = fields.iter().map(|(_, value)| value.len() + 10).sum();
-            entry.reserve(values);
-            for (_, value) in fields.iter() {
-                put_string(&mut entry, value);
-                listpack_bytes += listpack::string(value);
-            }
-        } else {
-            entry.extend_from_slice(fields.bytes());
-            listpack_bytes += listpack::integer(count);
-            for (name, value) in fields.iter() {
-                listpack_bytes += listpack::string(name) + listpack::string(value);
-            }
-        }
-        put_number(&mut self.bytes, entry.len() as u64);
-        self.bytes.extend_from_slice(&entry);
+        listpack_bytes += if has_names { 0 } else { listpack::integer(count) };
+        listpack_bytes += strings().map(listpack::string).sum::<usize>();
         self.listpack_bytes =
             self.listpack_bytes.saturating_add(u32::try_from(listpack_bytes).unwrap_or(u32::MAX));
         self.last = id;

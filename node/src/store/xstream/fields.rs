@@ -3,6 +3,10 @@
 //! For: [`Fields`] on their way into a stream, [`Entry`] as it is read from one; numbers and strings in bytes.
 //! Not here: how entries stand in a block (`block`).
 
+use std::fmt;
+
+use korum_protocol::resp::Args;
+
 use super::id::StreamId;
 
 /// Appends a number: seven bits a byte, the lowest first.
@@ -12,6 +16,16 @@ pub(super) fn put_number(out: &mut Vec<u8>, mut number: u64) {
         number >>= 7;
     }
     out.push(number as u8);
+}
+
+/// What [`put_number`] appends, bytes.
+pub(super) fn number_bytes(number: u64) -> usize {
+    (number | 1).ilog2() as usize / 7 + 1
+}
+
+/// What [`put_string`] appends, bytes.
+pub(super) fn string_bytes(string: &[u8]) -> usize {
+    number_bytes(string.len() as u64) + string.len()
 }
 
 /// Takes a number from the front.
@@ -47,10 +61,42 @@ pub(super) fn take_string<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// The fields of a new entry with their values, at least one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy)]
 pub struct Fields<'a> {
     pairs: usize,
-    bytes: &'a [u8],
+    form: Form<'a>,
+}
+
+/// Where fields and values stand, one after the other.
+#[derive(Clone, Copy)]
+enum Form<'a> {
+    /// In bytes, each with its length.
+    Encoded(&'a [u8]),
+    /// In a request.
+    Given(Args<'a>),
+}
+
+impl<'a> Form<'a> {
+    fn take(&mut self) -> Option<&'a [u8]> {
+        match self {
+            Self::Encoded(rest) => take_string(rest),
+            Self::Given(rest) => rest.get(0).inspect(|_| *rest = rest.tail(1)),
+        }
+    }
+}
+
+impl PartialEq for Fields<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Fields<'_> {}
+
+impl fmt::Debug for Fields<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_map().entries(self.iter()).finish()
+    }
 }
 
 impl<'a> Fields<'a> {
@@ -72,13 +118,20 @@ impl<'a> Fields<'a> {
             take_string(&mut rest)?;
             pairs += 1;
         }
-        (pairs > 0).then_some(Self { pairs, bytes })
+        (pairs > 0).then_some(Self { pairs, form: Form::Encoded(bytes) })
     }
 
-    /// The bytes.
+    /// Fields from arguments, if they are whole pairs, and at least one.
     #[must_use]
-    pub fn bytes(&self) -> &'a [u8] {
-        self.bytes
+    pub fn from_args(args: Args<'a>) -> Option<Self> {
+        let is_whole = !args.is_empty() && args.len().is_multiple_of(2);
+        is_whole.then_some(Self { pairs: args.len() / 2, form: Form::Given(args) })
+    }
+
+    /// The length of what [`Self::encode`] makes of them.
+    #[must_use]
+    pub fn encoded_bytes(&self) -> usize {
+        self.iter().map(|(name, value)| string_bytes(name) + string_bytes(value)).sum()
     }
 
     /// How many there are.
@@ -95,8 +148,8 @@ impl<'a> Fields<'a> {
 
     /// Fields with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone + use<'a> {
-        let mut rest = self.bytes;
-        std::iter::from_fn(move || Some((take_string(&mut rest)?, take_string(&mut rest)?)))
+        let mut rest = self.form;
+        std::iter::from_fn(move || Some((rest.take()?, rest.take()?)))
     }
 }
 
