@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use super::gather::{Mover, Pieces};
+use super::near;
 use super::score::Score;
 
 /// Most items of a block.
@@ -41,8 +42,15 @@ pub struct Ranks {
 struct Chunk {
     /// Items of all its blocks.
     len: usize,
-    /// None of them empty, each with room for all that it may have; the first of all grows to that.
-    blocks: Vec<Vec<Ranked>>,
+    blocks: Vec<Block>,
+}
+
+#[derive(Clone, Debug)]
+struct Block {
+    /// As in `items`, which a search would have to fetch for each block that it asks.
+    last: Ranked,
+    /// Never empty, with room for all that it may have; the first block of all grows to that.
+    items: Vec<Ranked>,
 }
 
 /// Where an item stands, or belongs.
@@ -51,42 +59,65 @@ struct Spot {
     chunk: usize,
     block: usize,
     offset: usize,
-    rank: usize,
 }
 
-fn block_of(items: &[Ranked]) -> Vec<Ranked> {
-    let mut block = Vec::with_capacity(BLOCK_ITEMS_MAX);
-    block.extend_from_slice(items);
-    block
+impl Block {
+    /// Of these items, at least one.
+    fn of(items: &[Ranked]) -> Self {
+        let mut block = Self { last: items[0], items: Vec::with_capacity(BLOCK_ITEMS_MAX) };
+        block.edit(|all| all.extend_from_slice(items));
+        block
+    }
+
+    fn len(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Inserts an item into a full one; gives the second half.
+    fn halve(&mut self, offset: usize, item: Ranked) -> Self {
+        let half = BLOCK_ITEMS_MAX / 2;
+        let mut rest = Self::of(&self.items[half..]);
+        self.edit(|items| items.truncate(half));
+        let (block, offset) = if offset > half { (&mut rest, offset - half) } else { (self, offset) };
+        block.edit(|items| items.insert(offset, item));
+        rest
+    }
+
+    fn edit<R>(&mut self, edit: impl FnOnce(&mut Vec<Ranked>) -> R) -> R {
+        let result = edit(&mut self.items);
+        self.last = self.items.last().copied().unwrap_or(self.last);
+        result
+    }
 }
 
 impl Ranks {
     /// What it holds on the heap, bytes.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        let room = if self.blocks == 1 { self.chunks[0].blocks[0].capacity() } else { BLOCK_ITEMS_MAX };
-        self.blocks * (room * size_of::<Ranked>() + size_of::<Vec<Ranked>>())
+        let room = if self.blocks == 1 { self.chunks[0].blocks[0].items.capacity() } else { BLOCK_ITEMS_MAX };
+        self.blocks * (room * size_of::<Ranked>() + size_of::<Block>())
             + self.chunks.capacity() * (size_of::<Chunk>() + 3 * size_of::<usize>())
     }
 
-    /// The spot of the first item for which `is_before` is not true; behind the last one if it is for all.
-    fn find(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Spot {
-        let mut ends_before = |block: &Vec<Ranked>| block.last().is_some_and(|&item| is_before(item));
-        let chunk = self.chunks.partition_point(|chunk| chunk.blocks.last().is_some_and(&mut ends_before));
+    /// The spot of the first item for which `is_before` is not true; behind the last one if it is for all. `None` if there
+    /// are no items.
+    fn find(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Option<Spot> {
+        let mut ends_before = |block: &Block| is_before(block.last);
         // Behind the last item: in the last block.
-        let chunk = chunk.min(self.chunks.len().saturating_sub(1));
-        let Some(within) = self.chunks.get(chunk) else {
-            return Spot { chunk: 0, block: 0, offset: 0, rank: 0 };
-        };
-        let block = within.blocks.partition_point(&mut ends_before).min(within.blocks.len() - 1);
-        let offset = within.blocks[block].partition_point(|&item| is_before(item));
-        Spot { chunk, block, offset, rank: self.before(chunk, block) + offset }
+        let (_, others) = self.chunks.split_last()?;
+        let chunk = others.partition_point(|chunk| chunk.blocks.last().is_some_and(&mut ends_before));
+        let blocks = &self.chunks[chunk].blocks;
+        let block = blocks[..blocks.len() - 1].partition_point(ends_before);
+        let items = &blocks[block].items[..];
+        // All at once: each step of the search would wait for a line of its own.
+        near::fetch(items, size_of_val(items));
+        Some(Spot { chunk, block, offset: items.partition_point(|&item| is_before(item)) })
     }
 
-    /// Items before a block.
-    fn before(&self, chunk: usize, block: usize) -> usize {
+    /// Items before a spot.
+    fn rank(&self, Spot { chunk, block, offset }: Spot) -> usize {
         let chunks: usize = self.chunks[..chunk].iter().map(|chunk| chunk.len).sum();
-        chunks + self.chunks[chunk].blocks[..block].iter().map(Vec::len).sum::<usize>()
+        chunks + self.chunks[chunk].blocks[..block].iter().map(Block::len).sum::<usize>() + offset
     }
 
     /// The spot of a rank that there is.
@@ -97,9 +128,9 @@ impl Ranks {
                 left -= within.len;
                 continue;
             }
-            for (block, items) in within.blocks.iter().enumerate() {
+            for (block, Block { items, .. }) in within.blocks.iter().enumerate() {
                 if left < items.len() {
-                    return Some(Spot { chunk, block, offset: left, rank });
+                    return Some(Spot { chunk, block, offset: left });
                 }
                 left -= items.len();
             }
@@ -110,103 +141,97 @@ impl Ranks {
     /// How many items come before the first one for which `is_before` is not true.
     #[must_use]
     pub fn partition_point(&self, is_before: impl FnMut(Ranked) -> bool) -> usize {
-        self.find(is_before).rank
+        self.find(is_before).map_or(0, |spot| self.rank(spot))
     }
 
     /// The item with this rank.
     #[must_use]
     pub fn get(&self, rank: usize) -> Option<u32> {
-        self.spot(rank).map(|spot| self.chunks[spot.chunk].blocks[spot.block][spot.offset].item)
+        self.spot(rank).map(|spot| self.chunks[spot.chunk].blocks[spot.block].items[spot.offset].item)
     }
 
     /// The items from `rank` on, upwards.
     pub fn upwards(&self, rank: usize) -> impl Iterator<Item = u32> {
         let spot = self.spot(rank);
         let chunk = spot.map(|spot| &self.chunks[spot.chunk].blocks);
-        let first = spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block][spot.offset..]);
+        let first =
+            spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block].items[spot.offset..]);
         let rest = spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block + 1..]);
         let others = spot.map_or(&[][..], |spot| &self.chunks[spot.chunk + 1..]);
         let others = others.iter().flat_map(|chunk| &chunk.blocks);
-        first.iter().chain(rest.iter().chain(others).flatten()).map(|ranked| ranked.item)
+        first.iter().chain(rest.iter().chain(others).flat_map(|block| &block.items)).map(|ranked| ranked.item)
     }
 
     /// The items from `rank` on, downwards.
     pub fn downwards(&self, rank: usize) -> impl Iterator<Item = u32> {
         let spot = self.spot(rank);
         let chunk = spot.map(|spot| &self.chunks[spot.chunk].blocks);
-        let first = spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block][..=spot.offset]);
+        let first =
+            spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block].items[..=spot.offset]);
         let rest = spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[..spot.block]);
         let others = spot.map_or(&[][..], |spot| &self.chunks[..spot.chunk]);
         let others = others.iter().rev().flat_map(|chunk| chunk.blocks.iter().rev());
         first
             .iter()
             .rev()
-            .chain(rest.iter().rev().chain(others).flat_map(|block| block.iter().rev()))
+            .chain(rest.iter().rev().chain(others).flat_map(|block| block.items.iter().rev()))
             .map(|ranked| ranked.item)
     }
 
     /// Adds an item behind all for which `is_before` is true.
     pub fn insert(&mut self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) {
-        let mut spot = self.find(is_before);
-        if self.chunks.is_empty() {
-            self.chunks.push(Arc::new(Chunk { len: 0, blocks: vec![Vec::new()] }));
-            self.blocks = 1;
-        }
-        let is_last = spot.rank == self.len;
-        let chunk = Arc::make_mut(&mut self.chunks[spot.chunk]);
-        if chunk.blocks[spot.block].len() == BLOCK_ITEMS_MAX {
-            // What comes in order leaves full blocks behind.
-            let at = if is_last { BLOCK_ITEMS_MAX } else { BLOCK_ITEMS_MAX / 2 };
-            let rest = block_of(&chunk.blocks[spot.block][at..]);
-            chunk.blocks[spot.block].truncate(at);
-            chunk.blocks.insert(spot.block + 1, rest);
+        let Some(Spot { chunk: at, block, offset }) = self.find(is_before) else {
+            let blocks = vec![Block { last: item, items: vec![item] }];
+            *self = Self { chunks: vec![Arc::new(Chunk { len: 1, blocks })], len: 1, blocks: 1 };
+            return;
+        };
+        let chunk = Arc::make_mut(&mut self.chunks[at]);
+        // What comes in order leaves full blocks and chunks behind.
+        let is_last = offset == chunk.blocks[block].len();
+        if chunk.blocks[block].len() < BLOCK_ITEMS_MAX {
+            chunk.blocks[block].edit(|items| items.insert(offset, item));
+        } else {
+            let next = if is_last { Block::of(&[item]) } else { chunk.blocks[block].halve(offset, item) };
+            chunk.blocks.insert(block + 1, next);
             self.blocks += 1;
-            if spot.offset > at || is_last {
-                spot.block += 1;
-                spot.offset -= at;
-            }
         }
-        chunk.blocks[spot.block].insert(spot.offset, item);
         chunk.len += 1;
         self.len += 1;
         if chunk.blocks.len() > CHUNK_BLOCKS_MAX {
-            let at = if is_last { CHUNK_BLOCKS_MAX } else { CHUNK_BLOCKS_MAX / 2 };
-            let blocks = chunk.blocks.split_off(at);
-            let len = blocks.iter().map(Vec::len).sum();
+            let blocks =
+                chunk.blocks.split_off(if is_last { CHUNK_BLOCKS_MAX } else { CHUNK_BLOCKS_MAX / 2 });
+            let len = blocks.iter().map(Block::len).sum();
             chunk.len -= len;
-            self.chunks.insert(spot.chunk + 1, Arc::new(Chunk { len, blocks }));
+            self.chunks.insert(at + 1, Arc::new(Chunk { len, blocks }));
         }
     }
 
     /// Puts another item, with the same score, in the place of the first one for which `is_before` is not true.
     pub fn replace(&mut self, item: u32, is_before: impl FnMut(Ranked) -> bool) {
-        let spot = self.find(is_before);
-        let chunk = self.chunks.get_mut(spot.chunk).map(Arc::make_mut);
-        let block = chunk.map(|chunk| &mut chunk.blocks[spot.block]);
-        if let Some(place) = block.and_then(|block| block.get_mut(spot.offset)) {
-            place.item = item;
-        }
+        let Some(spot) = self.find(is_before) else { return };
+        let block = &mut Arc::make_mut(&mut self.chunks[spot.chunk]).blocks[spot.block];
+        block.edit(|items| items.get_mut(spot.offset).into_iter().for_each(|place| place.item = item));
     }
 
     /// Removes the first item for which `is_before` is not true.
     pub fn remove(&mut self, is_before: impl FnMut(Ranked) -> bool) -> Option<u32> {
-        let spot = self.find(is_before);
-        let chunk = Arc::make_mut(self.chunks.get_mut(spot.chunk)?);
+        let spot = self.find(is_before)?;
+        let chunk = Arc::make_mut(&mut self.chunks[spot.chunk]);
         let block = &mut chunk.blocks[spot.block];
         if spot.offset >= block.len() {
             return None;
         }
-        let item = block.remove(spot.offset);
+        let item = block.edit(|items| items.remove(spot.offset));
         chunk.len -= 1;
         self.len -= 1;
         let left = block.len();
-        let next = chunk.blocks.get(spot.block + 1).map(Vec::len);
+        let next = chunk.blocks.get(spot.block + 1).map(Block::len);
         if left == 0 {
             chunk.blocks.remove(spot.block);
             self.blocks -= 1;
         } else if next.is_some_and(|next| left + next <= BLOCK_ITEMS_MAX / 2) {
             let next = chunk.blocks.remove(spot.block + 1);
-            chunk.blocks[spot.block].extend_from_slice(&next);
+            chunk.blocks[spot.block].edit(|items| items.extend_from_slice(&next.items));
             self.blocks -= 1;
         }
         self.tidy(spot.chunk);
@@ -231,10 +256,13 @@ impl Ranks {
     fn check(&self) {
         let blocks: Vec<_> = self.chunks.iter().flat_map(|chunk| &chunk.blocks).collect();
         assert!(blocks.iter().all(|block| (1..=BLOCK_ITEMS_MAX).contains(&block.len())));
-        assert!(blocks.len() == 1 || blocks.iter().all(|block| block.capacity() >= BLOCK_ITEMS_MAX));
+        assert!(blocks.len() == 1 || blocks.iter().all(|block| block.items.capacity() >= BLOCK_ITEMS_MAX));
+        assert!(
+            blocks.iter().all(|block| block.items.last().is_some_and(|last| last.item == block.last.item))
+        );
         assert!(self.chunks.iter().all(|chunk| (1..=CHUNK_BLOCKS_MAX).contains(&chunk.blocks.len())));
         assert!(
-            self.chunks.iter().all(|chunk| chunk.len == chunk.blocks.iter().map(Vec::len).sum::<usize>())
+            self.chunks.iter().all(|chunk| chunk.len == chunk.blocks.iter().map(Block::len).sum::<usize>())
         );
         assert_eq!(self.len, self.chunks.iter().map(|chunk| chunk.len).sum::<usize>());
         assert_eq!(self.blocks, blocks.len());
@@ -249,7 +277,7 @@ impl Pieces for Ranks {
     fn gather(&mut self, piece: usize, mover: &mut Mover) {
         if let Some(chunk) = self.chunks.get_mut(piece).and_then(|chunk| mover.shared(chunk)) {
             mover.row(&mut chunk.blocks);
-            chunk.blocks.iter_mut().for_each(|block| mover.row(block));
+            chunk.blocks.iter_mut().for_each(|block| mover.row(&mut block.items));
         }
     }
 }
