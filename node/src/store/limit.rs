@@ -260,7 +260,7 @@ impl Node {
     /// What a primary is told of this node, which has copies of its partitions.
     #[must_use]
     pub fn shortage(&self, primary: NodeId) -> Option<Shortage> {
-        let excess = self.excess(self.limit.here.awaited())?;
+        let excess = self.excess(self.limit.here.expected())?;
         let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
         let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
         Some(Shortage { bytes, is_pressing: excess.is_pressing() })
@@ -282,7 +282,8 @@ impl Node {
     }
 
     fn limited_room(&self, bytes: usize) -> Room {
-        let room = match (self.excess(bytes), self.policy()) {
+        let (excess, policy) = (self.excess(bytes), self.policy());
+        let room = match (excess, policy) {
             (Some(excess), Some(policy)) => self.limit.here.room(self, policy, bytes, excess),
             (Some(_), None) => Room::None(OUT_OF_MEMORY),
             (None, Some(_)) => Room::Enough,
@@ -290,10 +291,14 @@ impl Node {
             (None, None) => return Room::Enough,
         };
         let limit = self.live.maxmemory();
-        if room == Room::Enough && self.limit.swell.holds_up(bytes, limit, || self.clock().now()) {
+        if room != Room::Enough {
+            return room;
+        }
+        if self.limit.swell.holds_up(bytes, limit, || self.clock().now()) {
             return Room::Later;
         }
-        room
+        self.limit.here.let_in(self, policy, bytes, excess.is_some());
+        Room::Enough
     }
 
     /// The same for all other nodes that have copies of this partition, as far as they have said that there is none.

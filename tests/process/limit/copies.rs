@@ -1,11 +1,13 @@
 //! The memory limit of nodes that have copies of each other's keys.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::{Connection, Reply};
-use korum_tests::harness::wait;
+use korum_tests::harness::wait::Ends;
+use korum_tests::harness::{alone, wait};
 
 use super::{ROOM, fill, limited};
 
@@ -123,6 +125,37 @@ fn outrun_a_replica(value_bytes: usize, consistency: &str) {
     });
     let peak = cluster.client(1).figure("used_memory_peak");
     assert!(peak < LIMIT / 100 * 115, "{peak} bytes were used with a limit of {LIMIT}");
+}
+
+#[test]
+fn short_writes_leave_a_long_one_the_room_that_is_made_for_it() {
+    let _alone = alone();
+    let flags = ["--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru", "--replication", "2"];
+    let cluster = Cluster::start_with(3, &flags);
+    let keys = (0..).map(|number| format!("long:{number}")).filter(|key| cluster.primary_of(key) == 1);
+    let (is_over, value) = (AtomicBool::new(false), vec![b'v'; 3_000_000]);
+    thread::scope(|scope| {
+        let _ends = Ends(&is_over);
+        for writer in 0..24 {
+            let (mut client, is_over) = (cluster.client(writer % 3), &is_over);
+            scope.spawn(move || {
+                for round in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                    fill(&mut client, &format!("{writer}:{round}"), 100, &[]);
+                }
+            });
+        }
+        let mut client = cluster.client(0);
+        wait::until("the nodes are full", Duration::from_secs(60), || {
+            if cluster.figure("evicted_keys") > 30_000 {
+                Ok(())
+            } else {
+                Err("few keys have gone".to_owned())
+            }
+        });
+        for key in keys.take(8) {
+            assert_eq!(client.call_bytes(&[b"SET", key.as_bytes(), &value]).expect("SET").error(), None);
+        }
+    });
 }
 
 #[test]

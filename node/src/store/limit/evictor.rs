@@ -188,7 +188,7 @@ impl Evictor {
         if !self.copied_by.is_none_or(is_copied) {
             return Err(Skip::Nothing);
         }
-        if !node.is_leased() || primary.admits_removal() != Admission::Ready {
+        if !node.is_leased() || primary.admits(true) != Admission::Ready {
             return Err(Skip::NotNow);
         }
         if self.hand.resume() {

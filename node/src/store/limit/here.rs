@@ -4,7 +4,7 @@
 //! Not here: how much is used (`limit`), other nodes (`peers`), how room is made (`evictor`).
 //!
 //! A write that is small makes room for itself and goes on. One for which much has to go waits: a task makes room for it in
-//! small steps. When that has seen everything, and too little may go, writes are refused for a while without another look.
+//! small steps, and others pay as if it had come, or they would take that room. When the task has seen everything, and too little may go, writes are refused for a while without another look.
 //!
 //! What this node only has copies of, their primaries evict (`peers`). So it takes from its own keys their share of what is
 //! too much, and the rest only when the others have not made room in time: else the node that is a little fuller than they
@@ -33,10 +33,14 @@ const TRUST_MAX: Duration = Duration::from_secs(2);
 const IN_VAIN: Duration = Duration::from_secs(10);
 /// Others are waited for anew whenever this part of what was too much has gone.
 const PROGRESS_PART: u64 = 4;
+/// For so long a write that had to wait is expected: one of another node's client has to be sent again.
+const EXPECTED: Duration = Duration::from_millis(300);
 
 pub(super) struct Here {
     /// The most that a write brings that waits, bytes.
     awaited: AtomicU64,
+    /// The same until it has come again, or is not expected any more.
+    expected: AtomicU64,
     /// There is such a write.
     asked: Notify,
     work: Mutex<Work>,
@@ -46,6 +50,8 @@ struct Work {
     evictor: Evictor,
     search: Option<Search>,
     spent: Option<Spent>,
+    /// When a write was last told to wait.
+    put_off: Tick,
 }
 
 /// Too much is used, and a task makes room.
@@ -76,8 +82,13 @@ struct Spent {
 
 impl Here {
     pub(super) fn new() -> Self {
-        let work = Work { evictor: Evictor::new(None), search: None, spent: None };
-        Self { awaited: AtomicU64::new(0), asked: Notify::new(), work: Mutex::new(work) }
+        let work = Work { evictor: Evictor::new(None), search: None, spent: None, put_off: Tick::default() };
+        Self {
+            awaited: AtomicU64::new(0),
+            expected: AtomicU64::new(0),
+            asked: Notify::new(),
+            work: Mutex::new(work),
+        }
     }
 
     /// Whether there is room for a write of so many bytes, with which so many are too many: makes some, for a bounded time.
@@ -113,21 +124,43 @@ impl Here {
                 }
             }
         }
+        work.put_off = node.clock().now();
+        self.expected.fetch_max(bytes as u64, Relaxed);
         drop(work);
         self.awaited.fetch_max(bytes.max(1) as u64, Relaxed);
         self.asked.notify_one();
         Room::Later
     }
 
-    /// The most that a write brings that waits, bytes.
-    pub(super) fn awaited(&self) -> usize {
-        self.awaited.load(Relaxed) as usize
+    /// The most that a write brings that waits, or has and is expected, bytes.
+    pub(super) fn expected(&self) -> usize {
+        self.expected.load(Relaxed) as usize
+    }
+
+    /// A write of so many bytes has found room: it is the one that is expected, or leaves that one's room to it.
+    #[inline]
+    pub(super) fn let_in(&self, node: &Node, policy: Option<Policy>, bytes: usize, has_paid: bool) {
+        let expected = self.expected();
+        if expected == 0 {
+            return;
+        }
+        if bytes >= expected {
+            self.expected.store(0, Relaxed);
+        } else if let Some(policy) = policy.filter(|_| !has_paid && node.excess(expected).is_some())
+            && let Ok(mut work) = self.work.try_lock()
+        {
+            let price = node.limit.shares.load().price(node.id());
+            work.evictor.pay(node, policy, (bytes as f64 * (PAYS * price).min(PAYS)) as u64);
+        }
     }
 
     /// One bounded step for writes that wait, and for what is too much already; without a policy nothing goes.
     pub(super) fn make_room(&self, node: &Node, policy: Option<Policy>) -> Pace {
-        let awaited = self.awaited();
+        let awaited = self.awaited.load(Relaxed) as usize;
         let mut work = self.lock();
+        if awaited == 0 && self.expected() > 0 && node.clock().now().since(work.put_off) >= EXPECTED {
+            self.expected.store(0, Relaxed);
+        }
         let (Some(excess), Some(policy)) = (node.excess(awaited), policy) else {
             if awaited > 0 || work.search.is_some() {
                 self.end(node, &mut work);
@@ -185,6 +218,7 @@ impl Here {
             }
             let trust = (now.since(search.since) / outlook.rounds * TRUST).clamp(TRUST_MIN, TRUST_MAX);
             work.spent = Some(Spent { policy, left: outlook.may_go, until: now + trust });
+            self.expected.store(0, Relaxed);
             self.end(node, &mut work);
             return Pace::Done;
         }

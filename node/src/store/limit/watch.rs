@@ -134,7 +134,7 @@ impl Watch {
 
     /// Finds out whose data fills the node, now and then, while it is nearly full.
     pub(super) fn weigh(&mut self, node: &Node, now: Tick) {
-        let awaited = node.limit.here.awaited();
+        let awaited = node.limit.here.expected();
         if !node.excess(awaited).is_some_and(Excess::is_pressing) {
             self.at_ease = now;
         }
