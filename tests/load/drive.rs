@@ -20,8 +20,8 @@ use crate::pace::Pace;
 const PACE: Token = Token(usize::MAX);
 /// A run fails when nothing is answered for so long.
 const SILENCE: Duration = Duration::from_secs(20);
-/// Bytes that values are cut from: letters, so that no server takes them for a number.
-const LETTERS: usize = 2 << 20;
+/// Bytes that values are cut from, beside those of the longest: letters, so that no server takes them for a number.
+const LETTERS: usize = 1 << 20;
 
 /// Does what was asked for.
 pub fn run(options: &Options) -> Result<Value, String> {
@@ -246,7 +246,7 @@ struct Requests<'a> {
 impl<'a> Requests<'a> {
     fn new(options: &'a Options, keys: Vec<Keys>) -> Self {
         let mut chance = Chance::new(options.seed);
-        let letters = (0..LETTERS).map(|_| b'a' + chance.below(26) as u8).collect();
+        let letters = (0..LETTERS + options.size.end()).map(|_| b'a' + chance.below(26) as u8).collect();
         Self { options, next: vec![0; keys.len()], keys, chance, letters }
     }
 
@@ -284,7 +284,7 @@ impl<'a> Requests<'a> {
     fn append_set(&mut self, key: &[u8], out: &mut Vec<u8>) {
         let (least, most) = (*self.options.size.start(), *self.options.size.end());
         let size = if least == most { least } else { least + self.chance.below(most - least + 1) };
-        let start = self.chance.below(LETTERS - size);
+        let start = self.chance.below(LETTERS);
         let parts: &[u8] = if self.options.px.is_some() { b"*5" } else { b"*3" };
         out.extend_from_slice(parts);
         one_key(b"\r\n$3\r\nSET\r\n$16\r\n", key, out);

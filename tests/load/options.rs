@@ -190,7 +190,7 @@ fn ports(text: &str) -> Option<Vec<u16>> {
 fn sizes(text: &str) -> Option<RangeInclusive<usize>> {
     let (least, most) = text.split_once("..").unwrap_or((text, text));
     let (least, most) = (least.parse().ok()?, most.parse().ok()?);
-    (least <= most && most <= 1 << 20).then_some(least..=most)
+    (least <= most && most <= 64 << 20).then_some(least..=most)
 }
 
 #[cfg(test)]

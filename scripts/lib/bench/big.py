@@ -45,11 +45,18 @@ def steps(client, count):
         for first in range(0, count, AT_ONCE):
             client.call(command, key, *(word for number in range(first, min(first + AT_ONCE, count)) for word in words(number)))
 
+    def transaction(*commands):
+        for words in (["MULTI"], *commands, ["EXEC"]):
+            client.call(*words)
+
     yield "nothing", lambda: time.sleep(1)
     yield "SET of 64 MB", lambda: client.call("SET", "big", VALUE)
     yield "GET of it", lambda: client.call("GET", "big")
     yield "DUMP of it", lambda: client.call("DUMP", "big")
-    yield "DEL of it", lambda: client.call("DEL", "big")
+    yield "GET of it by a script", lambda: client.call("EVAL", "return redis.call('GET', KEYS[1])", 1, "big")
+    yield "SET of it by a script", lambda: client.call("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", 1, "big", VALUE)
+    yield "a transaction of ten SETs of 3 MB", lambda: transaction(*(["SET", f"{{big}}{number}", VALUE[:3_000_000]] for number in range(10)))
+    yield "DEL of the 64 MB", lambda: client.call("DEL", "big")
     yield "SETBIT that makes as much", lambda: client.call("SETBIT", "bits", 8 * len(VALUE), 1)
     yield "HSET of such a value", lambda: client.call("HSET", "big", "field", VALUE)
     yield "HGET of it", lambda: client.call("HGET", "big", "field")
@@ -68,7 +75,7 @@ def steps(client, count):
     yield "DEL of both", lambda: client.call("DEL", "{hash}copy", "{hash}renamed")
     yield "ZADD, 1000 members at a time", lambda: fill("ZADD", "sorted", lambda number: (number * 7919 % count, f"member:{number}"))
     yield "ZRANGE of them", lambda: client.call("ZRANGE", "sorted", 0, -1)
-    yield "the same in a transaction", lambda: [client.call(*words) for words in (["MULTI"], ["ZRANGE", "sorted", 0, -1], ["EXEC"])]
+    yield "the same in a transaction", lambda: transaction(["ZRANGE", "sorted", 0, -1])
     yield "ZPOPMIN of 100, a pipeline of 1000", lambda: client.pipeline([["ZPOPMIN", "sorted", 100]] * AT_ONCE)
     yield "ZUNIONSTORE of them", lambda: client.call("ZUNIONSTORE", "{sorted}all", 1, "sorted")
     yield "ZREMRANGEBYRANK of half", lambda: client.call("ZREMRANGEBYRANK", "sorted", 0, count // 2)
