@@ -78,6 +78,17 @@ fn very_many_commands_are_answered_in_their_order() {
 }
 
 #[test]
+fn commands_of_a_transaction_have_their_own_keys_in_any_database_also_beside_a_long_value() {
+    let cluster = Cluster::start_with(1, &["--maxmemory", "1gb"]);
+    let mut client = cluster.client(0);
+    assert!(client.call_bytes(&[b"SET", b"{k}long", &value(100_000, 0)]).expect("SET").is_ok());
+    assert!(client.call("SELECT 1").expect("SELECT").is_ok());
+    let commands = ["SCARD k", "SUNION k", "SUNION k k k", "SETRANGE {k}s 5 v", "EVAL return(7) 1 k"];
+    let commands = commands.map(|line| line.split(' ').map(Vec::from).collect());
+    assert_eq!(exec(&mut client, &commands)[3..], [Reply::Integer(6), Reply::Integer(7)]);
+}
+
+#[test]
 fn a_large_value_is_copied_once_but_for_its_way_through_lua() {
     const BYTES: usize = 30 << 20;
     let value = vec![b'v'; BYTES];

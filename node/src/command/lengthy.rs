@@ -40,8 +40,8 @@ const SHARED_TIMES: u32 = 40;
 const PARTITION_BYTES_MIN: usize = 64 << 10;
 /// Nor are those of `MGET`, unless they would take so many bytes if they were like the partition's average.
 const KEYS_BYTES_MIN: usize = 1 << 20;
-/// A request to a partition that is shorter has no pattern that takes long, bytes.
-const PATTERN_BYTES_MIN: usize = 128;
+/// A pattern with less behind its first `*` is taken for quick, bytes.
+const TRIED_BYTES_MIN: usize = 128;
 
 /// What the time of a command grows with; a number is the time for each.
 #[derive(Clone, Copy)]
@@ -262,8 +262,13 @@ impl Prospect<'_> {
                 args.bytes()
                     + self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(self.spec.id, args, len))
             }
-            Cost::Pattern if args.bytes() < PATTERN_BYTES_MIN => 0,
-            Cost::Pattern => args.bytes().saturating_mul(self.keyspace.table_bytes()),
+            Cost::Pattern => {
+                let tried =
+                    args.iter().filter_map(|word| Some(word.len() - memchr::memchr(b'*', word)?)).max();
+                tried
+                    .filter(|&tried| tried >= TRIED_BYTES_MIN)
+                    .map_or(0, |tried| tried * self.keyspace.table_bytes())
+            }
             Cost::Partition => self.keyspace.table_bytes(),
             Cost::Script => {
                 let given = args.len() * ITEM + args.bytes();
@@ -285,9 +290,14 @@ impl Prospect<'_> {
         if sum >= LENGTHY_BYTES {
             return sum;
         }
+        // The same value may be read again and again.
+        let may_answer_much = unit.count() * self.keyspace.table_bytes().min(HELD_BYTES_MIN) >= LENGTHY_BYTES;
         unit.foresee(self.names, |spec, args, names| {
-            let time = Prospect { spec, args, names, ..*self }.time_nested();
-            sum = sum.saturating_add(time.as_nanos().try_into().unwrap_or(usize::MAX));
+            let part = Prospect { spec, args, names, ..*self };
+            let value = |at| self.keyspace.peek(names.at(args, at), 0).map(|entry| entry.value());
+            let answered = || part.keys().filter_map(value).map(ValueRef::copied_bytes_each).sum();
+            let nanos = part.time_nested().as_nanos().try_into().unwrap_or(usize::MAX);
+            sum = sum.saturating_add(if nanos == 0 && may_answer_much { answered() } else { nanos });
         });
         sum
     }

@@ -16,7 +16,7 @@ use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::{encode_header, encode_request};
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
-use super::Names;
+use super::{LENGTHY_BYTES, Names};
 use crate::store::Source;
 
 /// Arguments before the watched keys.
@@ -94,16 +94,32 @@ pub fn watch_request<'k>(slot: u16, keys: impl Iterator<Item = &'k [u8]>) -> Byt
 /// The request `KORUM head … tail …`, whose last arguments are a client's, and may be parts of `source`.
 #[must_use]
 pub fn request_with(head: &[&[u8]], tail: Args<'_>, source: &Source) -> Rope {
-    let words = || std::iter::once(&b"KORUM"[..]).chain(head.iter().copied()).chain(tail.iter());
-    let room = words().map(|word| word.len().min(HELD_BYTES_MIN) + 16).sum::<usize>() + 16;
-    let mut request = Rope::from(BytesMut::with_capacity(room));
-    encode_header(b'*', 1 + head.len() + tail.len(), request.copied_mut());
-    put_bulks(words(), source, &mut request);
+    let head = || std::iter::once(&b"KORUM"[..]).chain(head.iter().copied());
+    let room = head().chain(tail.iter()).map(|word| word.len() + 16).sum::<usize>() + 16;
+    let mut request = Rope::from(BytesMut::with_capacity(room.min(HELD_BYTES_MIN)));
+    encode_header(b'*', head().count() + tail.len(), request.copied_mut());
+    put_bulks(head(), source, &mut request);
+    put_args(tail, source, &mut request);
     request
 }
 
+/// Appends arguments of one request as bulk strings. Long ones, and megabytes of short ones, are held where `source` has them.
+pub fn put_args(args: Args<'_>, source: &Source, out: &mut Rope) {
+    let as_they_stand = || {
+        let (first, last) = (args.get(0)?, args.get(args.len() - 1)?);
+        let start = memchr::memrchr(b'$', &source.buffer()[..source.position(first)?])?;
+        let bulks = source.buffer().get(start..source.position(last)? + last.len() + 2)?;
+        let is_much = bulks.len() >= LENGTHY_BYTES && args.iter().all(|word| word.len() < HELD_BYTES_MIN);
+        is_much.then(|| source.lend(bulks))
+    };
+    match as_they_stand() {
+        Some(bulks) => out.push(bulks),
+        None => put_bulks(args.iter(), source, out),
+    }
+}
+
 /// Appends arguments as bulk strings; long ones that `source` has for keeping are held.
-pub fn put_bulks<'w>(words: impl Iterator<Item = &'w [u8]>, source: &Source, out: &mut Rope) {
+fn put_bulks<'w>(words: impl Iterator<Item = &'w [u8]>, source: &Source, out: &mut Rope) {
     for word in words {
         encode_header(b'$', word.len(), out.copied_mut());
         match source.kept(word) {
@@ -144,17 +160,13 @@ impl<'a> Unit<'a> {
 
     /// Looks at each command that is known, with what its keys will mean; before the first they mean `names`.
     pub fn foresee(&self, names: &Names, mut look: impl FnMut(&'static CommandSpec, &Args<'_>, &Names)) {
-        let mut names = names.with(names.database());
+        let mut database = names.database();
         for args in self.commands() {
             let Ok(spec) = resolve(&args) else { continue };
             match spec.id {
-                CommandId::Select => {
-                    if let Ok(database) = names.select(&args[1]) {
-                        names = names.with(database);
-                    }
-                }
+                CommandId::Select => database = names.select(&args[1]).unwrap_or(database),
                 CommandId::KorumExec | CommandId::KorumExecRo => {}
-                _ => look(spec, &args, &names),
+                _ => look(spec, &args, &names.with(database)),
             }
         }
     }
@@ -196,6 +208,17 @@ mod tests {
 
     fn words(args: Args<'_>) -> Words {
         args.iter().map(<[u8]>::to_vec).collect()
+    }
+
+    #[test]
+    fn megabytes_of_short_arguments_are_handed_on_as_they_came() {
+        let (mut came, mut parser) = (BytesMut::new(), RequestParser::unlimited());
+        encode_request(&vec!["$".repeat(5000); 500], &mut came);
+        let source = Source::of(came.freeze());
+        let tail = parser.whole(source.buffer()).expect("a request").tail(2);
+        let (held, copied) =
+            (request_with(&[b"X"], tail, &source), request_with(&[b"X"], tail, &Source::none()));
+        assert!(held.copied().len() < 99 && held.flat() == copied.flat());
     }
 
     proptest! {

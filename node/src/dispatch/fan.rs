@@ -71,8 +71,9 @@ pub(super) fn submit_rope(
         submit(batch, node, view, partition, request, caller);
         batch.means.source = outer;
     } else {
-        let until_it_is_read = lookup(b"exec").expect("it is in the table");
-        batch.postpone(until_it_is_read, partition, TaskRequest::Whole, false);
+        // Nobody asks which command it is before it has been read.
+        let any = lookup(b"exec").expect("it is in the table");
+        batch.postpone(any, partition, TaskRequest::Whole, false);
         let is_here = view.row(partition).primary == Some(node.id());
         batch.unjoined = Some(Unjoined { request, is_here });
     }

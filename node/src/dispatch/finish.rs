@@ -86,6 +86,10 @@ impl Batch {
             }
             if self.wants_turn() {
                 self.take_turn(node, input).await;
+                if !self.wants_turn() && self.has_pending() {
+                    // Other parts of its command may be lengthy too.
+                    self.run_pending(node, input);
+                }
                 deadline = deadline.max(node.clock().now() + patience);
                 continue;
             }

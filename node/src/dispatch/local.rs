@@ -23,6 +23,7 @@ use super::{execute, functions, notable, publish, track};
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::{LENGTHY, Names, Prospect};
 use crate::node::Node;
+use crate::replication::credit::Balance;
 use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
 use crate::store::limit::Room;
@@ -125,8 +126,9 @@ impl Batch {
         if self.is_given_up() {
             return false;
         }
-        let partition = &mut **guard;
+        let (partition, worst) = (&mut **guard, self.worst_credit(spec, args, caller));
         let admitted = match &mut partition.role {
+            Role::Primary(primary) if worst < Balance::Spent && !primary.has_credit(worst) => None,
             Role::Primary(primary) if primary.admits(true) == Admission::Ready => Some((primary, false)),
             // While a copy is away nothing may change: what has expired stays hidden only where all remove it, so
             // whoever may meet it waits.
@@ -138,7 +140,8 @@ impl Batch {
         };
         let Some((primary, is_read_only)) = admitted else {
             if let Some(primary) = guard.as_primary_mut() {
-                primary.hold_up_unless(|link| link.takes_write(Lane::Small));
+                primary
+                    .hold_up_unless(|link| !link.is_full(Lane::Small) && link.has_credit(Lane::Small, worst));
             }
             return false;
         };
@@ -214,6 +217,19 @@ impl Batch {
             guard.spare_the_count();
         }
         true
+    }
+
+    /// With how little of the credit of short writes a command runs. A forwarded one is sent again for each attempt, and would
+    /// seldom come at the right moment: the second half is for those. Large writes have a credit of their own.
+    #[inline]
+    fn worst_credit(&self, spec: &CommandSpec, args: &Args<'_>, caller: Caller) -> Balance {
+        if !spec.flags.contains(Flags::WRITE) || self.is_overdue || args.bytes() >= PIECE_BYTES {
+            Balance::Spent
+        } else if caller.port == Port::Forwarded {
+            Balance::Low
+        } else {
+            Balance::Good
+        }
     }
 
     /// What is asked before room is made for a command: each attempt would make it again.

@@ -26,6 +26,7 @@ use super::route::Port;
 use crate::env::witness;
 use crate::executor::worker_number;
 use crate::node::Node;
+use crate::replication::credit::Balance;
 use crate::replication::primary::{Admission, Primary};
 use crate::store::database::MARK;
 use crate::store::keyspace::{Place, Seen, seconds};
@@ -196,6 +197,7 @@ impl Batch {
         let is_unheeded = primary.waiting.is_empty() && !node.clients.tracker.is_wanted();
         if !is_unheeded
             || primary.admits(true) != Admission::Ready
+            || !primary.has_credit(Balance::Good)
             || !is_stored_as_named(partition.keyspace.databases.room(0), place)
         {
             return false;

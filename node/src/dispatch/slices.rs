@@ -64,8 +64,8 @@ pub fn copied_bytes(node: &Node, caller: Caller, args: &Args<'_>, at: usize) -> 
     view.row(partition).holders.contains(&node.id()).then_some(())?;
     let mut held = node.store().lock_unless_occupied(partition)?;
     held.spare_the_count();
-    let names = Names::of(&held.keyspace.databases, caller);
-    Some(held.keyspace.peek(names.at(args, at), 0).map_or(0, |entry| entry.value().copied_bytes_each()))
+    let (names, key) = (Names::of(&held.keyspace.databases, caller), args.part(at, at + 1));
+    Some(held.keyspace.peek(names.at(&key, 0), 0).map_or(0, |entry| entry.value().copied_bytes_each()))
 }
 
 /// How far a command is.

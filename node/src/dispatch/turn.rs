@@ -137,7 +137,11 @@ impl Batch {
         self.tasks[task].state =
             TaskState::Done(self.means.later.take().map_or(reply, |later| later.write()));
         if self.commands[command].counted == Counted::Nothing {
-            self.late.push((command, node.clock().now().since(began)));
+            let took = node.clock().now().since(began);
+            match self.late.last_mut() {
+                Some((last, all)) if *last == command => *all += took,
+                _ => self.late.push((command, took)),
+            }
         }
         // The worker would need long to give back what they have grown to.
         self.effects = Default::default();

@@ -30,6 +30,8 @@ const GUESS_SLACK: usize = 2;
 const SENDING: Duration = Duration::from_millis(50);
 /// And so much longer for each byte that it has sent, ns: it keeps its turn at 32 MB a second.
 const SENDING_BYTE_NANOS: u64 = 31;
+/// However much it has sent, it is not waited for any longer at a time.
+const SILENCE_MAX: Duration = Duration::from_millis(200);
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -123,7 +125,8 @@ impl Turn {
 
     /// So many more bytes have come.
     pub fn has_read(&mut self, bytes: usize) {
-        self.sent_by += Duration::from_nanos(bytes as u64 * SENDING_BYTE_NANOS);
+        let earned = Duration::from_nanos(bytes as u64 * SENDING_BYTE_NANOS);
+        self.sent_by = (self.sent_by + earned).min(Instant::now() + SILENCE_MAX);
     }
 
     /// Waits for what the client sends, and gives way if that takes too long.
@@ -175,12 +178,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_sends_much_keeps_its_turn_for_as_long_as_it_is_quick() {
-        let mut turn = Intake::default().turn(1 << 30, LIMIT).await;
-        for (pause_ms, is_kept) in [(20, true), (100, false)] {
+        for (pause_ms, last_ms, is_kept) in [(20, 150, true), (40, 0, false), (0, 250, false)] {
+            let mut turn = Intake::default().turn(1 << 30, LIMIT).await;
             for _ in 0..20 {
                 turn.wait_for(sleep(Duration::from_millis(pause_ms))).await;
                 turn.has_read(1 << 20);
             }
+            turn.wait_for(sleep(Duration::from_millis(last_ms))).await;
             assert_eq!(turn.is_kept(), is_kept);
         }
     }

@@ -9,6 +9,17 @@ use std::collections::VecDeque;
 /// What may be under way however little is granted, bytes: several of the shortest large writes.
 const BYTES_MIN: u64 = 1 << 20;
 
+/// How much of a credit is left.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Balance {
+    /// More than half.
+    Good,
+    /// Some.
+    Low,
+    /// Nothing.
+    Spent,
+}
+
 /// Of one kind of writes on one link.
 #[derive(Default)]
 pub struct Credit {
@@ -45,12 +56,16 @@ impl Credit {
     }
 
     fn is_open(&self) -> bool {
-        self.is_open_beside(0)
+        self.balance(0) < Balance::Spent
     }
 
-    /// Is some left beside so many bytes that are not spent yet?
-    pub fn is_open_beside(&self, bytes: u64) -> bool {
-        self.granted.is_none_or(|granted| self.bytes + bytes < granted.max(BYTES_MIN))
+    /// How much is left beside so many bytes that are not spent yet.
+    pub fn balance(&self, beside: u64) -> Balance {
+        match self.granted.map(|granted| granted.max(BYTES_MIN)) {
+            Some(granted) if self.bytes + beside >= granted => Balance::Spent,
+            Some(granted) if self.bytes + beside >= granted / 2 => Balance::Low,
+            _ => Balance::Good,
+        }
     }
 }
 

@@ -12,7 +12,7 @@
 //! there; and nothing of the large lane begins before the small messages that were appended earlier are taken.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use korum_protocol::id::{Incarnation, NodeId};
@@ -20,6 +20,7 @@ use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
 use tokio::sync::{Notify, oneshot};
 
+use super::credit::Balance;
 use super::message::{Acknowledged, Message};
 use super::outbox::{Outbox, written};
 use super::stopwatch::Stopwatch;
@@ -71,8 +72,8 @@ pub struct Place {
 #[derive(Default)]
 struct Track {
     pending: AtomicU64,
-    /// Short writes have used up their credit in it.
-    is_spent: AtomicBool,
+    /// The [`Balance`] of short writes in it.
+    balance: AtomicU8,
     taken: AtomicU64,
     acknowledged: AtomicU64,
     waiters: Mutex<BTreeMap<(u64, u64), oneshot::Sender<()>>>,
@@ -185,9 +186,9 @@ impl Link {
     fn note_pending(&self, outbox: &Outbox) {
         self.small.pending.store(outbox.bytes(Lane::Small) as u64, Ordering::Relaxed);
         self.large.pending.store(outbox.bytes(Lane::Large) as u64, Ordering::Relaxed);
-        let has_credit = outbox.small_credit.is_open_beside(outbox.bytes(Lane::Small) as u64);
-        self.small.is_spent.store(!has_credit, Ordering::Relaxed);
-        self.large.is_spent.store(!outbox.followers_credit.is_open_beside(0), Ordering::Relaxed);
+        let small = outbox.small_credit.balance(outbox.bytes(Lane::Small) as u64);
+        self.small.balance.store(small as u8, Ordering::Relaxed);
+        self.large.balance.store(outbox.followers_credit.balance(0) as u8, Ordering::Relaxed);
     }
 
     /// Waits until something was appended since [`Self::try_take`] last found nothing. One task only takes.
@@ -245,10 +246,10 @@ impl Link {
         self.pending_in(lane) >= OUTBOX_BYTES_MAX
     }
 
-    /// May a short write go to a lane? It is not full, and has credit.
+    /// Does the credit of short writes in a lane stand no worse than this?
     #[must_use]
-    pub fn takes_write(&self, lane: Lane) -> bool {
-        !self.is_full(lane) && !self.track(lane).is_spent.load(Ordering::Relaxed)
+    pub fn has_credit(&self, lane: Lane, worst: Balance) -> bool {
+        self.track(lane).balance.load(Ordering::Relaxed) <= worst as u8
     }
 
     /// A lane holds far more than writes that wait for room bring. One value does not count, however large: else a
@@ -271,12 +272,12 @@ impl Link {
     /// than this node can spare itself (`own`). True if writes that wait may go on.
     pub fn grant(&self, credit: Option<u64>, own: Option<u64>) -> bool {
         let (mut outbox, Acknowledged { small, large }) = (lock(&self.outbox), self.acknowledged());
-        let is_spent = || [&self.small, &self.large].map(|track| track.is_spent.load(Ordering::Relaxed));
-        let (was_spent, short) = (is_spent(), credit.into_iter().chain(own).min());
+        let balances = || [&self.small, &self.large].map(|track| track.balance.load(Ordering::Relaxed));
+        let (before, short) = (balances(), credit.into_iter().chain(own).min());
         outbox.small_credit.renew(small, short);
         outbox.followers_credit.renew(large, short);
         self.note_pending(&outbox);
-        outbox.credit.renew(large, credit) || is_spent() != was_spent
+        outbox.credit.renew(large, credit) || balances() != before
     }
 
     /// The lane that a small message goes to whose partition's last one is at `sent`.

@@ -22,6 +22,11 @@ fn append(link: &Link, partition: PartitionId, bytes: usize) -> Place {
     link.append(&Message { partition, era: Epoch(1), body: Body::Passing { bytes: &rope } })
 }
 
+/// Appends writes of 100 KB while the credit of a lane stands no worse; how many.
+fn spend(link: &Link, lane: Lane, worst: Balance) -> usize {
+    std::iter::from_fn(|| link.has_credit(lane, worst).then(|| append(link, 7, 100_000))).count()
+}
+
 fn at(lane: Lane, position: u64) -> Place {
     Place { lane, position }
 }
@@ -136,15 +141,16 @@ fn short_writes_wait_for_credit_until_enough_is_acknowledged() {
     let (link, granted) = (link(), 2 << 20);
     for (credit, own) in [(Some(granted), None), (None, Some(granted)), (Some(9 * granted), Some(granted))] {
         link.grant(credit, own);
-        let count =
-            (0..).take_while(|_| link.takes_write(Lane::Small)).map(|_| append(&link, 7, 100_000)).count();
-        assert_eq!(count, 21);
+        let count = |worst| spend(&link, Lane::Small, worst);
+        assert_eq!([Balance::Good, Balance::Low].map(count), [11, 10]);
         let (last, _) = std::iter::from_fn(|| link.try_take()).last().unwrap();
         assert!(
-            !link.takes_write(Lane::Small) && !link.is_full(Lane::Small) && link.takes_write(Lane::Large)
+            !link.has_credit(Lane::Small, Balance::Low)
+                && !link.is_full(Lane::Small)
+                && link.has_credit(Lane::Large, Balance::Low)
         );
         link.acknowledge(small(last)).unwrap();
-        assert!(link.grant(credit, own) && link.takes_write(Lane::Small));
+        assert!(link.grant(credit, own) && link.has_credit(Lane::Small, Balance::Low));
     }
 }
 
@@ -153,9 +159,8 @@ fn short_writes_behind_a_large_one_have_a_credit_of_their_own() {
     let link = link();
     link.grant(Some(0), None);
     append(&link, 7, 8 << 20);
-    let count =
-        (0..).take_while(|_| link.takes_write(Lane::Large)).map(|_| append(&link, 7, 100_000)).count();
-    assert!(count == 11 && link.takes_write(Lane::Small), "{count}");
+    let count = spend(&link, Lane::Large, Balance::Low);
+    assert!(count == 11 && link.has_credit(Lane::Small, Balance::Low), "{count}");
 }
 
 #[test]

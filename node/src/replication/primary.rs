@@ -11,9 +11,10 @@ use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 
 use super::copies::{Copies, PeerCopy, Stage};
+use super::credit::Balance;
 use super::effect::{Effect, Effects};
 use super::history::History;
-use super::link::{Lane, Link, Place};
+use super::link::{Link, Place};
 use super::message::{Body, Compared, Message, SERVICE_BYTES, Standing};
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
@@ -94,20 +95,9 @@ impl Primary {
     /// reads need to know that nothing unacknowledged can be seen, or what to wait for.
     #[must_use]
     pub fn admits(&self, is_write: bool) -> Admission {
-        self.admits_with(is_write, Link::takes_write)
-    }
-
-    /// The same for eviction and expiry, which make room, and so need no credit.
-    #[must_use]
-    pub fn admits_removal(&self) -> Admission {
-        self.admits_with(true, |link, lane| !link.is_full(lane))
-    }
-
-    #[inline]
-    fn admits_with(&self, is_write: bool, has_room: impl Fn(&Link, Lane) -> bool) -> Admission {
         let is_ready = |copy: &PeerCopy| match &copy.stage {
             Stage::Live { link, sent, .. } if !link.is_broken() => {
-                !is_write || has_room(link, link.lane_after(*sent))
+                !is_write || !link.is_full(link.lane_after(*sent))
             }
             Stage::Live { link, sent, .. } => !is_write && link.has_acknowledged(*sent),
             Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } | Stage::Streaming { .. } => {
@@ -120,6 +110,17 @@ impl Primary {
         } else {
             Admission::Wait
         }
+    }
+
+    /// Does the credit of short writes stand no worse than this at all required copies?
+    #[must_use]
+    pub fn has_credit(&self, worst: Balance) -> bool {
+        self.copies.iter().all(|copy| match &copy.stage {
+            Stage::Live { link, sent, .. } if copy.is_required => {
+                link.has_credit(link.lane_after(*sent), worst)
+            }
+            _ => true,
+        })
     }
 
     /// Does a command have to wait because the link of a required copy has no room for it? Such copies are marked.

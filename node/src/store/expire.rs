@@ -57,7 +57,7 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effor
         return Swept::NOTHING;
     };
     let is_due = keyspace.next_deadline().is_some_and(|deadline| deadline < now_ms);
-    if !is_due || !node.is_leased() || primary.admits_removal() != Admission::Ready {
+    if !is_due || !node.is_leased() || primary.admits(true) != Admission::Ready {
         return Swept::NOTHING;
     }
     let began = node.clock().now();

@@ -156,6 +156,7 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
     let mut bench = bench();
     bench.words(&format!("sadd s a{}", numbers(MANY, 1)));
     bench.words(&format!("zadd z{}", numbers(MANY, 2)));
+    bench.words(&format!("set wide {}", "v".repeat(60_000)));
     let reputation = Reputation::default();
     reputation.note(Name::of_script(&digest(b"slow()")), LENGTHY, true);
     let is_lengthy = |lines: &[&str]| {
@@ -173,6 +174,9 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
     };
     assert!(is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"]));
     assert!(is_lengthy(&["incr n"; MANY]));
+    assert!(is_lengthy(&["select 3", "sunion none", "sunion none s"]), "each has keys of its own");
+    let reads = |count| [&["select 3"][..], &vec!["get wide"; count]].concat();
+    assert!(is_lengthy(&reads(40)) && !is_lengthy(&reads(20)));
     let half = "zrangebyscore z 0 4500";
     assert!(is_lengthy(&["select 3", half, half]) && !is_lengthy(&["select 3", half]));
     assert!(!is_lengthy(&["select 3", "scard s", "incr n"]) && !is_lengthy(&["select none", "sort s alpha"]));
@@ -201,7 +205,7 @@ fn long_arguments_are_lengthy_unless_they_are_values_that_are_kept_where_they_ar
             ("bzpopmin none z 0", "bzpopmin none 0"),
             ("eval new() 2 none s", "eval new() 1 none s"),
             ("korum fcall 0 new 1 s", "korum fcall 0 new 1 none"),
-            (&pattern, "korum part 0 scan 0 10 match *ab"),
+            (&pattern, &pattern.replace("*a", "a").replace('b', "*")),
         ],
     );
 }

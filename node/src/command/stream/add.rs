@@ -15,7 +15,7 @@ use crate::store::{Classes, Stream};
 pub fn xadd(call: &mut Call<'_>) {
     call.answer(|call| {
         let (options, first) = Options::parse(&call.args, true)?;
-        let fields = Fields::from_args(call.args.tail(first.min(call.args.len())));
+        let fields = Fields::from_args(call.args.tail(first));
         let fields = fields.ok_or_else(|| wrong_number("xadd"))?;
         if options.id == NewId::Exact(StreamId::MIN) {
             return Err("ERR The ID specified in XADD must be greater than 0-0".into());

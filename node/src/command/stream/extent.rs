@@ -42,6 +42,8 @@ pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, 
             let pending = stream.groups().map(|(_, group)| group.pending().len().min(limit(5)));
             (stream.len() as usize).min(limit(5)) + pending.sum::<usize>()
         }
+        // The first and the last, or the ten that `FULL` tells.
+        XInfoStream => (stream.len() as usize).min(if args.len() > 3 { 10 } else { 2 }),
         _ => 0,
     }
 }

@@ -31,9 +31,11 @@ use super::super::route::{Port, Route, route};
 use super::once::Asked;
 use super::park::{Parked, is_nothing};
 use super::{Attempt, Blocking, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle};
+use crate::command::LENGTHY_BYTES;
 use crate::command::args::is;
 use crate::env::Tick;
 use crate::env::random::random;
+use crate::executor::aside_if;
 use crate::net::clients::Flag;
 use crate::net::forward::Answer;
 use crate::node::Node;
@@ -45,6 +47,7 @@ pub(super) const SLOTS_MAX: usize = 1024;
 pub(super) const TOO_MANY_SLOTS: &str = "ERR a command cannot wait for keys of more than 1024 slots; name fewer keys, or give them a hash tag {...} in common, which puts them into one slot";
 
 /// A command whose keys are in several slots, as commands on one slot each.
+#[derive(Clone)]
 pub(super) struct Several {
     parts: Vec<Part>,
     /// All keys, in order.
@@ -54,6 +57,7 @@ pub(super) struct Several {
 }
 
 /// What a command has to do with one slot.
+#[derive(Clone)]
 struct Part {
     slot: u16,
     /// Which of all keys are in this slot.
@@ -248,7 +252,9 @@ impl Blocking<'_> {
             }
             replies.push(reply);
         }
-        several.joined(&replies, self.caller.version)
+        let (several, version) = (several.clone(), self.caller.version);
+        let is_long = replies.iter().map(Rope::len).sum::<usize>() >= LENGTHY_BYTES;
+        aside_if(is_long, move || several.joined(&replies, version).map(Rope::into_held)).await
     }
 
     /// Waits until one of the parts has something, and takes or answers it. Those that were `unseen` at first

@@ -135,7 +135,7 @@ async fn exec(
     if let Some((slot, partition)) = slot.zip(partition) {
         let queued = Arc::clone(&taken);
         let unit = aside_if(taken.is_long(), move || queued.unit(slot, partition)).await;
-        let reply = joined(ask(node, partition, unit, caller, asker).await).await;
+        let reply = in_one_piece(ask(node, partition, unit, caller, asker).await).await;
         match array(&reply) {
             Some(replies) => elements = replies,
             // An error, or nothing because a watched key has changed.
@@ -144,9 +144,9 @@ async fn exec(
     }
     let own = run_keyless(node, &taken, partition, asker).await;
     let is_long = taken.is_long() || elements.len() + own.bytes >= LENGTHY_BYTES;
+    ReplyWriter::holding(out, caller.version).array(taken.commands().len());
     let whole = aside_if(is_long, move || {
         let (mut whole, mut own) = (Rope::new(), own.replies.into_iter());
-        ReplyWriter::holding(&mut whole, caller.version).array(taken.commands().len());
         for command in taken.commands() {
             if command.slot.is_some() {
                 whole.push(split_reply(&mut elements));
@@ -163,7 +163,7 @@ async fn exec(
 }
 
 /// The bytes of a rope in one piece.
-pub(super) async fn joined(rope: Rope) -> Bytes {
+pub(super) async fn in_one_piece(rope: Rope) -> Bytes {
     aside_if(!rope.is_flat() && rope.len() >= LENGTHY_BYTES, || rope.into_bytes()).await
 }
 
@@ -232,7 +232,8 @@ pub(super) async fn run_keyless(
     let (mut keyless, mut effort) = (Keyless::default(), Effort::default());
     for command in taken.commands().iter().filter(|command| command.slot.is_none()) {
         let (began, mut reply) = (node.clock().now(), Rope::new());
-        run_here(node, command, joined(taken.request(command)).await, partition, asker, &mut reply).await;
+        run_here(node, command, in_one_piece(taken.request(command)).await, partition, asker, &mut reply)
+            .await;
         keyless.bytes += reply.len();
         keyless.replies.push(reply);
         effort.add(node.clock().now().since(began));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use korum_protocol::resp::Args;
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
-use crate::command::unit::put_bulks;
+use crate::command::unit::put_args;
 use crate::store::Source;
 
 /// A piece ends behind the command with which it has so many bytes.
@@ -28,7 +28,7 @@ impl Bulks {
     /// Appends arguments, which may be parts of `source`; gives where they stand.
     pub fn push(&mut self, args: &Args<'_>, source: &Source) -> Range<usize> {
         let start = self.closed() + self.open.len();
-        put_bulks(args.iter(), source, &mut self.open);
+        put_args(*args, source, &mut self.open);
         let end = self.closed() + self.open.len();
         if self.open.len() >= PIECE_BYTES || !self.open.is_flat() {
             for piece in std::mem::take(&mut self.open).take_pieces() {
@@ -75,7 +75,7 @@ mod tests {
                 let word = Bytes::from(vec![number as u8; length]);
                 let source = if is_shared { Source::of(word.clone()) } else { Source::none() };
                 ranges.push(bulks.push(&Args::new(&word, &[0..0, 0..length]), &source));
-                put_bulks([&[][..], &word].into_iter(), &Source::none(), &mut flat);
+                put_args(Args::new(&word, &[0..0, 0..length]), &Source::none(), &mut flat);
             }
             for (at, first) in ranges.iter().enumerate() {
                 for last in &ranges[at..] {

@@ -29,7 +29,7 @@ use super::super::caller::Caller;
 use super::super::fan::submit_rope;
 use super::super::keyless::Asker;
 use super::super::route::Port;
-use super::apart::{self, array, reply_of, run_keyless, split_reply};
+use super::apart::{array, in_one_piece, reply_of, run_keyless, split_reply};
 use super::queue::{Crossing, Queued, Taken};
 use super::{CROSS_SLOT, take};
 use crate::command::LENGTHY_BYTES;
@@ -257,6 +257,7 @@ pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>,
     let own = run_keyless(node, &taken, None, asker).await;
     let is_long =
         taken.is_long() || replies.iter().map(Bytes::len).sum::<usize>() + own.bytes >= LENGTHY_BYTES;
+    ReplyWriter::holding(out, caller.version).array(places.len());
     let whole = aside_if(is_long, move || {
         let answers = replies.into_iter().zip(&silent).map(|(reply, silent)| Answer::of(reply, silent));
         assembled(&taken, &places, answers.collect(), own.replies, caller)
@@ -264,7 +265,7 @@ pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>,
     out.absorb(whole.await);
 }
 
-/// The reply to the whole, of what its units and its commands without keys (`own`) have answered.
+/// The elements of the reply to the whole, of what its units and its commands without keys (`own`) have answered.
 fn assembled(
     taken: &Taken,
     places: &[Place],
@@ -273,7 +274,6 @@ fn assembled(
     caller: Caller,
 ) -> Rope {
     let (mut whole, mut own) = (Rope::new(), own.into_iter());
-    ReplyWriter::holding(&mut whole, caller.version).array(places.len());
     for (command, place) in taken.commands().iter().zip(places) {
         let reply = match place {
             Place::Apart => {
@@ -357,7 +357,7 @@ async fn ask_all(
             submit_rope(&mut batch, node, &view, view.partition_of_slot(slot), request, caller);
         }
         let count = batch.len();
-        let mut all = apart::joined(reply_of(node, &mut batch, &[], asker).await).await;
+        let mut all = in_one_piece(reply_of(node, &mut batch, &[], asker).await).await;
         let is_long = all.len() >= LENGTHY_BYTES;
         let split = move || (0..count).map(|_| split_reply(&mut all)).collect::<Vec<_>>();
         replies.extend(aside_if(is_long, split).await);

@@ -266,7 +266,8 @@ impl<'a> Effect<'a> {
         if held.is_empty() {
             return;
         }
-        let (copied, mut from) = (out.copied_mut().split_off(start), 0);
+        let (copied, mut from) = (out.copied()[start..].to_vec(), 0);
+        out.copied_mut().truncate(start);
         for (at, long) in held {
             out.extend_from_slice(&copied[from..at - start]);
             out.push(long);
