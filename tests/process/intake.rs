@@ -41,6 +41,27 @@ fn writers_that_together_send_more_than_clients_may_hold_are_all_served() {
 }
 
 #[test]
+fn writers_that_pause_together_in_the_middle_of_their_values_are_all_served() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &FLAGS);
+    let request = encode(&[b"SET", b"key", &vec![b'v'; 2 * VALUE_BYTES]]);
+    let (begin, rest) = request.split_at(VALUE_BYTES);
+    // As the connections of one process do, when it is stopped.
+    let resumption = Instant::now() + Duration::from_millis(1500);
+    thread::scope(|scope| {
+        for mut client in (0..40).map(|_| cluster.client(0)) {
+            client.patience(Duration::from_secs(30)).expect("a socket");
+            scope.spawn(move || {
+                client.send(begin).expect("the begin");
+                thread::sleep(resumption.saturating_duration_since(Instant::now()));
+                client.send(rest).expect("nobody is closed");
+                assert!(client.reply().expect("nobody is closed").is_ok());
+            });
+        }
+    });
+}
+
+#[test]
 fn requests_that_stop_halfway_hold_nobody_up_for_long_and_end_later() {
     let _alone = alone();
     let (cluster, value) = (Cluster::start_with(1, &FLAGS), vec![b'v'; VALUE_BYTES]);

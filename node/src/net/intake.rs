@@ -6,11 +6,12 @@
 //!
 //! The length of a request is guessed by its first strings. Of those that turn out far longer, two are read on at a time.
 //! A client that sends slowly loses its turn. A line that stands still, or in which most turns are lost, is given up. In
-//! both cases requests are read beside the budget.
+//! both cases requests are read beside the budget. While much has been read that way, slow clients are waited for longer,
+//! and those that have lost their turn stand in line once more.
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -22,7 +23,7 @@ pub(super) const LONG_REQUEST_BYTES: usize = 64 << 10;
 const LIMIT_PART: u64 = 64;
 /// That budget is handed out in so many equal shares, so that it follows a limit that changes.
 const SHARES: u64 = 1 << 16;
-/// So many requests have their turn at once, unless one is longer than so many budgets: that one is read alone.
+/// So many requests have their turn at once, unless one is longer than the budget: that one is read alone.
 const TURNS_MIN: u64 = 2;
 /// A request may turn out so many times as long as was guessed, without an extension.
 const GUESS_SLACK: usize = 2;
@@ -32,6 +33,10 @@ const SENDING: Duration = Duration::from_millis(50);
 const SENDING_BYTE_NANOS: u64 = 31;
 /// However much it has sent, it is not waited for any longer at a time.
 const SILENCE_MAX: Duration = Duration::from_millis(200);
+/// The node is crowded while this part of its limit has been read beside the budget.
+const CROWD_PART: u64 = 64;
+/// So much longer a client is waited for then.
+const GRACE: Duration = Duration::from_secs(1);
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -41,8 +46,16 @@ pub struct Intake {
     shares: Arc<Semaphore>,
     /// For requests that are far longer than was guessed.
     extensions: Arc<Semaphore>,
-    /// Turns that were kept to their end, less those that were lost.
-    progress: Arc<AtomicI64>,
+    tally: Arc<Tally>,
+}
+
+/// What has become of turns.
+#[derive(Debug, Default)]
+struct Tally {
+    /// Those that were kept to their end, less those that were lost.
+    progress: AtomicI64,
+    /// Bytes that have come of requests which are read beside the budget.
+    beside: AtomicU64,
 }
 
 /// The right to read and run one request. Dropping it lets the next ones in.
@@ -52,13 +65,19 @@ pub(super) struct Turn {
     /// Bytes of the request for which they were given; `None` if they are for any length.
     guess: Option<usize>,
     sent_by: Instant,
-    progress: Arc<AtomicI64>,
+    /// Bytes that have come of the request since it first stood in line.
+    read: u64,
+    /// So many bytes of others beside the budget are a crowd.
+    crowd: u64,
+    /// It may stand in line once more: this is its first turn, and the line got on.
+    may_return: bool,
+    tally: Arc<Tally>,
 }
 
 impl Default for Intake {
     fn default() -> Self {
         let line = |permits: u64| Arc::new(Semaphore::new(permits as usize));
-        Self { shares: line(SHARES), extensions: line(TURNS_MIN), progress: Arc::default() }
+        Self { shares: line(SHARES), extensions: line(TURNS_MIN), tally: Arc::default() }
     }
 }
 
@@ -66,22 +85,40 @@ impl Intake {
     /// Waits until a request of so many bytes may be read, under a memory limit of so many. Safe to drop.
     pub(super) async fn turn(&self, bytes: usize, limit: u64) -> Turn {
         let wanted = (bytes as u64).saturating_mul(LIMIT_PART * SHARES).div_ceil(limit.max(1));
-        let most = if wanted > SHARES * TURNS_MIN { SHARES } else { SHARES / TURNS_MIN };
+        let most = if wanted > SHARES { SHARES } else { SHARES / TURNS_MIN };
         let shares = self.wait_in(&self.shares, wanted.min(most)).await;
         Turn {
             guess: (wanted < SHARES / TURNS_MIN).then_some(bytes),
+            may_return: shares.is_some(),
             shares: shares.into_iter().collect(),
             sent_by: Instant::now() + SENDING,
-            progress: Arc::clone(&self.progress),
+            read: 0,
+            crowd: limit / CROWD_PART,
+            tally: Arc::clone(&self.tally),
         }
+    }
+
+    /// Waits until a request that [has to wait](Turn::has_to_wait) may be read on; the figures are those of
+    /// [`Self::turn`]. Safe to drop.
+    pub(super) async fn renew(&self, turn: &mut Turn, bytes: usize, limit: u64) {
+        if turn.is_kept() {
+            return self.extend(turn).await;
+        }
+        let mut second = self.turn(bytes, limit).await;
+        second.count(turn.read);
+        second.may_return = false;
+        *turn = second;
     }
 
     /// Waits until a request that has outgrown its turn may be read on, however long it is. It keeps its shares meanwhile,
     /// so that no more of its kind begin. Safe to drop.
-    pub(super) async fn extend(&self, turn: &mut Turn) {
+    async fn extend(&self, turn: &mut Turn) {
         match self.wait_in(&self.extensions, 1).await {
             Some(extension) => turn.shares.push(extension),
-            None => turn.give_way(),
+            None => {
+                turn.give_way();
+                turn.may_return = false;
+            }
         }
         (turn.guess, turn.sent_by) = (None, Instant::now() + SENDING);
     }
@@ -90,10 +127,10 @@ impl Intake {
     async fn wait_in(&self, line: &Arc<Semaphore>, permits: u64) -> Option<OwnedSemaphorePermit> {
         let mut asked = pin!(Arc::clone(line).acquire_many_owned(permits as u32));
         loop {
-            let before = self.progress.load(Relaxed);
+            let before = self.tally.progress.load(Relaxed);
             match timeout(PATIENCE, &mut asked).await {
                 Ok(given) => return given.ok(),
-                Err(_) if self.progress.load(Relaxed) <= before => return None,
+                Err(_) if self.tally.progress.load(Relaxed) <= before => return None,
                 Err(_) => {}
             }
         }
@@ -102,7 +139,11 @@ impl Intake {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.progress.fetch_add(self.is_kept().into(), Relaxed);
+        if self.is_kept() {
+            self.tally.progress.fetch_add(1, Relaxed);
+        } else {
+            self.tally.beside.fetch_sub(self.read, Relaxed);
+        }
     }
 }
 
@@ -112,19 +153,39 @@ impl Turn {
         !self.shares.is_empty()
     }
 
-    /// Has the request, which is known to have so many bytes by now, to wait for an extension?
-    pub fn is_outgrown(&self, known: usize) -> bool {
-        self.is_kept() && self.guess.is_some_and(|guess| known / GUESS_SLACK > guess)
+    fn is_crowded(&self) -> bool {
+        let own = if self.is_kept() { 0 } else { self.read };
+        self.tally.beside.load(Relaxed) - own > self.crowd
+    }
+
+    /// Has the request, which is known to have so many bytes by now, to wait for an extension, or for a second turn?
+    pub fn has_to_wait(&self, known: usize) -> bool {
+        if self.is_kept() {
+            self.guess.is_some_and(|guess| known / GUESS_SLACK > guess)
+        } else {
+            self.may_return && self.is_crowded()
+        }
     }
 
     /// Lets the next ones in, and is read beside them.
     pub fn give_way(&mut self) {
-        self.progress.fetch_sub(self.is_kept().into(), Relaxed);
-        self.shares.clear();
+        if self.is_kept() {
+            self.tally.progress.fetch_sub(1, Relaxed);
+            self.tally.beside.fetch_add(self.read, Relaxed);
+            self.shares.clear();
+        }
+    }
+
+    fn count(&mut self, bytes: u64) {
+        self.read += bytes;
+        if !self.is_kept() {
+            self.tally.beside.fetch_add(bytes, Relaxed);
+        }
     }
 
     /// So many more bytes have come.
     pub fn has_read(&mut self, bytes: usize) {
+        self.count(bytes as u64);
         let earned = Duration::from_nanos(bytes as u64 * SENDING_BYTE_NANOS);
         self.sent_by = (self.sent_by + earned).min(Instant::now() + SILENCE_MAX);
     }
@@ -135,9 +196,16 @@ impl Turn {
         tokio::select! {
             biased;
             outcome = &mut sent => return outcome,
-            () = sleep_until(self.sent_by), if self.is_kept() => self.give_way(),
+            () = self.overdue(), if self.is_kept() => self.give_way(),
         }
         sent.await
+    }
+
+    async fn overdue(&self) {
+        sleep_until(self.sent_by).await;
+        if self.is_crowded() {
+            sleep_until(self.sent_by + GRACE).await;
+        }
     }
 }
 
@@ -171,9 +239,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn as_many_as_fit_are_read_and_none_overtakes_however_long_the_line_is() {
-        let requests = [256, 256, 256, 2048, 1, 512, 512, 512].map(|bytes| (bytes, 10));
+        let requests = [256, 256, 256, 1024, 1, 512, 512, 512].map(|bytes| (bytes, 10));
         assert_eq!(begins(requests, 790).await, [0, 0, 0, 800, 800, 1600, 1600, 2400]);
-        assert_eq!(begins([1, 2100, 1].map(|bytes| (bytes, 10)), 790).await, [0, 800, 1600]);
+        assert_eq!(begins([1, 1100, 1].map(|bytes| (bytes, 10)), 790).await, [0, 800, 1600]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -205,7 +273,7 @@ mod tests {
                 let mut turn = intake.turn(256, LIMIT).await;
                 let began = start.elapsed().as_millis();
                 intake.extend(&mut turn).await;
-                assert!(!turn.is_outgrown(usize::MAX));
+                assert!(!turn.has_to_wait(usize::MAX));
                 sleep(Duration::from_millis(10)).await;
                 (began, start.elapsed().as_millis())
             })
@@ -221,9 +289,31 @@ mod tests {
     async fn a_turn_is_outgrown_unless_it_is_the_largest_or_lost() {
         let intake = Intake::default();
         let (mut small, large) = (intake.turn(100, LIMIT).await, intake.turn(512, LIMIT).await);
-        assert!(!small.is_outgrown(200) && small.is_outgrown(300) && !large.is_outgrown(1 << 30));
+        assert!(!small.has_to_wait(200) && small.has_to_wait(300) && !large.has_to_wait(1 << 30));
         small.give_way();
-        assert!(!small.is_outgrown(300));
+        assert!(!small.has_to_wait(300));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn in_a_crowd_the_slow_are_waited_for_and_those_that_lost_their_turn_stand_in_line_once() {
+        let intake = Intake::default();
+        let pausing = async |pause_ms| {
+            let mut turn = intake.turn(512, LIMIT).await;
+            turn.has_read(2000);
+            turn.wait_for(sleep(Duration::from_millis(pause_ms))).await;
+            turn
+        };
+        let mut first = pausing(100).await;
+        assert!(!first.is_kept() && !first.has_to_wait(512), "alone it is no crowd");
+        assert!(pausing(1000).await.is_kept());
+        let second = pausing(1100).await;
+        assert!(!second.is_kept() && first.has_to_wait(512));
+        intake.renew(&mut first, 512, LIMIT).await;
+        assert!(first.is_kept() && !second.has_to_wait(512));
+        first.give_way();
+        assert!(!first.has_to_wait(512) && second.has_to_wait(512));
+        drop((first, second));
+        assert_eq!(intake.tally.beside.load(Relaxed), 0);
     }
 
     #[tokio::test(start_paused = true)]

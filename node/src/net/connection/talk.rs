@@ -186,7 +186,7 @@ impl Connection {
     fn needs_turn(&self) -> bool {
         let (known, _) = self.parser.extent();
         known > LONG_REQUEST_BYTES
-            && self.turn.as_ref().is_none_or(|turn| turn.is_outgrown(known))
+            && self.turn.as_ref().is_none_or(|turn| turn.has_to_wait(known))
             && self.node.live.maxmemory() > 0
             && self.session.authenticated
     }
@@ -202,7 +202,7 @@ impl Connection {
         let intake = &self.node.clients.intake;
         let wait = async {
             match &mut self.turn {
-                Some(turn) => intake.extend(turn).await,
+                Some(turn) => intake.renew(turn, bytes, limit).await,
                 None => self.turn = Some(intake.turn(bytes, limit).await),
             }
         };
