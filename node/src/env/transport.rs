@@ -5,6 +5,7 @@
 #[cfg(not(feature = "sim"))]
 mod system {
     use std::io;
+    use std::os::fd::AsRawFd;
     use std::time::Duration;
 
     use rustix::io::Errno;
@@ -17,6 +18,11 @@ mod system {
     /// Bytes that wait in the system to be sent, beyond which a socket takes no more: a small frame stands behind so much
     /// of a large one.
     const UNSENT_BYTES: u32 = 256 << 10;
+    /// The same for bytes that have come from a near peer and are not read yet; Linux doubles it. By itself it keeps up to
+    /// 32 MiB for a reader that is slower than the writer, as one is that fills fresh memory.
+    const UNREAD_BYTES: usize = 256 << 10;
+    /// With a round trip of at most so long a peer is near: those bytes allow it 200 MB a second or more.
+    const NEAR: Duration = Duration::from_millis(1);
     /// The shortest and the longest silence before a probe that Linux takes (`TCP_KEEPIDLE`, tcp(7)).
     const SILENCE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32_767));
 
@@ -35,6 +41,9 @@ mod system {
     pub fn tune(stream: &TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)?;
+        if round_trip(stream).is_some_and(|time| time <= NEAR) {
+            socket2::SockRef::from(stream).set_recv_buffer_size(UNREAD_BYTES)?;
+        }
         let keepalive = socket2::TcpKeepalive::new()
             .with_time(Duration::from_secs(10))
             .with_interval(Duration::from_secs(5))
@@ -42,7 +51,21 @@ mod system {
         socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive)
     }
 
-    /// The same for a client, whose machine is asked after so long a silence, if it is not zero: nine hours at most.
+    /// As the system has measured it, in a new connection by its handshake (`TCP_INFO`, tcp(7)).
+    #[expect(unsafe_code, reason = "no crate has a safe face for it")]
+    fn round_trip(stream: &TcpStream) -> Option<Duration> {
+        let mut bytes = size_of::<libc::tcp_info>() as libc::socklen_t;
+        // SAFETY: it consists of numbers, and the system writes no more bytes than it has.
+        let micros = unsafe {
+            let mut info: libc::tcp_info = std::mem::zeroed();
+            let place = (&raw mut info).cast();
+            libc::getsockopt(stream.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, place, &raw mut bytes);
+            info.tcpi_rtt
+        };
+        (micros > 0).then(|| Duration::from_micros(micros.into()))
+    }
+
+    /// As [`tune`] for a client, whose machine is asked after so long a silence, if it is not zero: nine hours at most.
     /// What the system refuses, the connection goes without: no setting keeps clients out.
     pub fn tune_client(stream: &TcpStream, silence: Duration) {
         let mut tuned = stream.set_nodelay(true);
@@ -92,6 +115,27 @@ mod system {
             drop(receiver);
             sender.readable().await.unwrap();
             assert!(offer(&mut sender, b"more").is_err());
+        }
+
+        #[tokio::test]
+        async fn little_waits_between_near_peers_of_which_one_reads_much_and_then_nothing() {
+            use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            // A busy machine makes a handshake slow now and then.
+            let (mut writer, mut reader) = loop {
+                let writer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+                let (reader, _) = listener.accept().await.unwrap();
+                if round_trip(&reader).unwrap() <= NEAR {
+                    break (writer, reader);
+                }
+            };
+            tune(&writer).and(tune(&reader)).unwrap();
+            let (sent, mut room) = (vec![0; 64 << 20], vec![0; 64 << 20]);
+            tokio::try_join!(writer.write_all(&sent), reader.read_exact(&mut room)).unwrap();
+            let waiting: usize =
+                std::iter::from_fn(|| offer(&mut writer, &sent).ok().filter(|&n| n > 0)).sum();
+            assert!(waiting <= 1 << 20, "{waiting}");
         }
 
         #[tokio::test]
