@@ -123,7 +123,7 @@ pub struct Effort(Duration);
 
 impl Effort {
     /// After so long the thread's other tasks get their turn.
-    const MAX: Duration = Duration::from_millis(1);
+    pub const MAX: Duration = Duration::from_millis(1);
 
     /// It has worked for so long.
     pub fn add(&mut self, time: Duration) {

@@ -26,10 +26,10 @@ use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::turn::{Patron, Wanted};
-use crate::command::{Call, LENGTHY, Later, Looks, Names};
+use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
-use crate::executor::worker_number;
+use crate::executor::{Effort, worker_number};
 use crate::net::peer::Tenure;
 use crate::node::Node;
 use crate::replication::effect::Effects;
@@ -358,7 +358,7 @@ impl Batch {
         self.effort + Duration::from_nanos(self.out.copied().len() as u64)
     }
 
-    /// Its commands together are lengthy: it takes no more, so that others get the thread.
+    /// Its commands together have taken long: it takes no more, so that others get the thread.
     #[must_use]
     pub fn is_tired(&mut self, node: &Node) -> bool {
         let (began, due) = &mut self.timed;
@@ -366,7 +366,7 @@ impl Batch {
             self.effort = node.clock().now().since(*began);
             *due = self.effort + TIMED_EFFORT;
         }
-        self.effort() >= LENGTHY
+        self.effort() >= Effort::MAX
     }
 
     /// The command opened last has taken so long, if it was measured.

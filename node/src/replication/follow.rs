@@ -44,6 +44,8 @@ const SHORT_BYTES: usize = 32 << 10;
 const WARMED_BYTES_MAX: usize = 4 << 10;
 /// Bytes applied before other tasks of the thread get their turn: a fraction of a millisecond of work.
 const APPLY_BYTES: usize = 64 << 10;
+/// So many bytes more are counted for each further effect of one command: those change items of a collection.
+const ITEM_BYTES: usize = 128;
 
 /// Applies what the peer says, and acknowledges it, until the connection ends.
 pub async fn follow(node: Arc<Node>, mut connection: PeerConnection, tenure: Tenure) {
@@ -291,7 +293,8 @@ async fn apply_frame(
         {
             let_others_go_first();
         }
-        let used = before - input.len();
+        let items = if let Body::Effects { count, .. } = message.body { count.saturating_sub(1) } else { 0 };
+        let used = before - input.len() + items as usize * ITEM_BYTES;
         left_before_pause = left_before_pause.saturating_sub(used);
         if left_before_pause == 0 {
             left_before_pause = APPLY_BYTES;
