@@ -7,7 +7,8 @@ use korum_node::admin::{log, notify};
 use korum_node::config::{Action, Config};
 use korum_node::env::Clock;
 use korum_node::server::{self, ServerError};
-use korum_node::store::allocator::Allocator;
+use korum_node::store::allocator::{Allocator, start_pager};
+use korum_node::store::limit::choose_pages;
 
 #[cfg(feature = "sim")]
 compile_error!("feature `sim` takes network, clock and disk away: it is for scripts/sim only");
@@ -45,6 +46,8 @@ fn run(config: Config) -> ExitCode {
 }
 
 fn serve(config: Config) -> Result<(), ServerError> {
+    choose_pages(config.limits.maxmemory);
+    start_pager()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let outcome = runtime.block_on(server::run(config, Clock::system(), |_| notify::tell(notify::READY)));
     runtime.shutdown_background();

@@ -90,7 +90,6 @@ pub enum ServerError {
 /// When it cannot start; its text says what to do.
 pub async fn run(config: Config, clock: Clock, on_ready: impl Fn(&Arc<Node>)) -> Result<(), ServerError> {
     refuse_strangers(&config)?;
-    limit::choose_pages(config.limits.maxmemory);
     raise_descriptor_limit(&config);
     let tls = if config.tls.is_on() { Some(open_tls(&config, &clock).await?) } else { None };
     let mut entrances = listen(&config, tls.as_ref()).await?;

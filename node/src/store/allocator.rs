@@ -3,10 +3,11 @@
 //! For: the allocator of the process: mimalloc for short allocations, `space` for long ones, which mimalloc would put into
 //! pages of 512 KiB, or into several of 64 KiB each, so that a third of a cache of web pages was lost. And memory that is
 //! free and still resident: mimalloc takes back what other threads have freed of a thread's memory when the thread asks
-//! for memory of the same size again, which after a time of growth it may never do; and it keeps free pages for a while.
-//! Not here: when that is worth while (`limit`), pages that are nearly free (`gather`).
+//! for memory of the same size again, which after a time of growth it may never do.
+//! Not here: when that is worth while (`limit`), pages that are nearly free (`gather`), the system's part (`pager`).
 
 mod extents;
+mod pager;
 mod space;
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -14,15 +15,12 @@ use std::alloc::{GlobalAlloc, Layout};
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_option_use_numa_nodes};
 use mimalloc::MiMalloc;
 
-pub use self::space::{give_back, is_much_left};
+pub use self::pager::{give_back, start_pager};
+pub use self::space::keep_less;
 use super::near::LINE_BYTES;
 
 /// How long free pages are kept, ms. The crate has no name for this option, which comes before one that it names.
 const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
-/// So long: a cache at its limit frees a page for each that it takes, tens of megabytes in a second.
-const PURGE_DELAY_MS: std::ffi::c_long = 100;
-/// So long when there is little memory left. Most of what is given back is asked for again, and has to be filled with zeros.
-const PURGE_DELAY_SHORT_MS: std::ffi::c_long = 10;
 /// How many pages with gaps a thread keeps for itself, of each size (`page_max_reclaim` in mimalloc.h, version 3).
 const PAGES_KEPT: mi_option_t = 41;
 /// So many: enough that most of what a thread frees needs no atomic operation.
@@ -51,7 +49,7 @@ unsafe impl GlobalAlloc for Allocator {
             return place;
         }
         // SAFETY: as the caller says.
-        unsafe { MiMalloc.alloc(layout) }
+        pager::note(unsafe { MiMalloc.alloc(layout) }, layout.size())
     }
 
     #[inline]
@@ -64,7 +62,7 @@ unsafe impl GlobalAlloc for Allocator {
             return place;
         }
         // SAFETY: as the caller says.
-        unsafe { MiMalloc.alloc_zeroed(layout) }
+        pager::note(unsafe { MiMalloc.alloc_zeroed(layout) }, layout.size())
     }
 
     #[inline]
@@ -84,7 +82,7 @@ unsafe impl GlobalAlloc for Allocator {
         let is_held = is_long(layout) && space::holds(place);
         if !is_held && !is_long(wanted) {
             // SAFETY: as the caller says; what is not from the space is from there.
-            return unsafe { MiMalloc.realloc(place, layout, bytes) };
+            return pager::note(unsafe { MiMalloc.realloc(place, layout, bytes) }, bytes);
         }
         if is_held && is_long(wanted) && space::resize(place, layout.size(), bytes) {
             return place;
@@ -119,21 +117,15 @@ pub fn long_bytes() -> u64 {
     space::taken() as u64
 }
 
-/// Takes back what is free of this thread's memory, and gives whole pages to the system.
+/// Takes back what is free of this thread's memory, and has whole pages given to the system.
 #[expect(
     unsafe_code,
     reason = "a call without arguments that mean anything, for which no crate has a safe face"
 )]
 pub fn tidy() {
     // SAFETY: it may be called at any time on any thread, and touches nothing that is in use.
-    unsafe { mi_collect(false) }
-}
-
-/// The same, and no free page waits for its delay to end: one that has begun is not shortened by [`purge_soon`].
-#[expect(unsafe_code, reason = "no crate has a safe face for it")]
-pub fn tidy_at_once() {
-    // SAFETY: as above.
-    unsafe { mi_collect(true) }
+    unsafe { mi_collect(false) };
+    give_back();
 }
 
 /// Lets any thread fill the gaps that another one leaves. Else `gather` copies into fresh pages, and a fifth more is
@@ -142,15 +134,6 @@ pub fn tidy_at_once() {
 pub fn share_gaps() {
     // SAFETY: it writes a number that the allocator reads when it needs it.
     unsafe { mi_option_set(PAGES_KEPT, PAGES_KEPT_MAX) }
-}
-
-/// Has pages that are free given to the system soon, or very soon.
-#[expect(unsafe_code, reason = "no crate has a safe face for it")]
-pub fn purge_soon(is_pressing: bool) {
-    space::keep_less(is_pressing);
-    let delay_ms = if is_pressing { PURGE_DELAY_SHORT_MS } else { PURGE_DELAY_MS };
-    // SAFETY: it writes a number that the allocator reads when it needs it.
-    unsafe { mi_option_set(PURGE_DELAY, delay_ms) }
 }
 
 #[cfg(test)]
@@ -164,7 +147,7 @@ mod tests {
         let get = |option| unsafe { libmimalloc_sys::mi_option_get(option) };
         let (delay_ms, kept) = (get(PURGE_DELAY), [PAGES_KEPT, PAGES_KEPT + 1].map(get));
         assert!([[-1, 32], [PAGES_KEPT_MAX, 32]].contains(&kept), "{kept:?}");
-        assert!([1000, PURGE_DELAY_MS, PURGE_DELAY_SHORT_MS].contains(&delay_ms), "{delay_ms}");
+        assert_eq!(delay_ms, 1000);
     }
 
     #[test]

@@ -15,6 +15,7 @@ from resp import Connection
 VALUE = b"v" * (64 << 20)
 AT_ONCE = 1000
 SMALL_KEYS = 16  # that the other client asks for, in turn
+FREEING_SECONDS = 0.5  # in which the memory of what was removed goes back to the system
 
 
 def add_arguments(parser):
@@ -49,6 +50,10 @@ def steps(client, count):
         for words in (["MULTI"], *commands, ["EXEC"]):
             client.call(*words)
 
+    def remove(*words):
+        client.call(*words)
+        time.sleep(FREEING_SECONDS)
+
     yield "nothing", lambda: time.sleep(1)
     yield "SET of 64 MB", lambda: client.call("SET", "big", VALUE)
     yield "GET of it", lambda: client.call("GET", "big")
@@ -56,7 +61,7 @@ def steps(client, count):
     yield "GET of it by a script", lambda: client.call("EVAL", "return redis.call('GET', KEYS[1])", 1, "big")
     yield "SET of it by a script", lambda: client.call("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", 1, "big", VALUE)
     yield "a transaction of ten SETs of 3 MB", lambda: transaction(*(["SET", f"{{big}}{number}", VALUE[:3_000_000]] for number in range(10)))
-    yield "DEL of the 64 MB", lambda: client.call("DEL", "big")
+    yield "DEL of the 64 MB", lambda: remove("DEL", "big")
     yield "SETBIT that makes as much", lambda: client.call("SETBIT", "bits", 8 * len(VALUE), 1)
     yield "HSET of such a value", lambda: client.call("HSET", "big", "field", VALUE)
     yield "HGET of it", lambda: client.call("HGET", "big", "field")
@@ -72,7 +77,7 @@ def steps(client, count):
     yield "HSCAN of them in one step", lambda: client.call("HSCAN", "hash", 0, "COUNT", count)
     yield "COPY of them", lambda: client.call("COPY", "hash", "{hash}copy")
     yield "RENAME of them", lambda: client.call("RENAME", "hash", "{hash}renamed")
-    yield "DEL of both", lambda: client.call("DEL", "{hash}copy", "{hash}renamed")
+    yield "DEL of both", lambda: remove("DEL", "{hash}copy", "{hash}renamed")
     yield "ZADD, 1000 members at a time", lambda: fill("ZADD", "sorted", lambda number: (number * 7919 % count, f"member:{number}"))
     yield "ZRANGE of them", lambda: client.call("ZRANGE", "sorted", 0, -1)
     yield "the same in a transaction", lambda: transaction(["ZRANGE", "sorted", 0, -1])
@@ -84,7 +89,7 @@ def steps(client, count):
     yield "MGET of those", lambda: client.call("MGET", *(f"wide:{number}" for number in range(10_000)))
     yield "SCAN with COUNT of all keys", lambda: client.call("SCAN", 0, "COUNT", count)
     yield "KEYS *", lambda: client.call("KEYS", "*")
-    yield "FLUSHALL", lambda: client.call("FLUSHALL")
+    yield "FLUSHALL", lambda: remove("FLUSHALL")
 
 
 def longest_wait(port, work):

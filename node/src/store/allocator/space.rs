@@ -17,6 +17,7 @@ use rustix::mm::{Advice, MapFlags, MprotectFlags, ProtFlags, madvise, mmap_anony
 use rustix::param::page_size;
 
 use super::extents::{Extents, Kind, Spare, Unit};
+use super::pager;
 use crate::executor::worker;
 
 /// What is taken is a multiple of that, and begins at one.
@@ -34,7 +35,7 @@ const KEPT_BYTES_MIN: usize = 4 << 20;
 const KEPT_PART_PRESSING: usize = 96;
 /// So much of an extent is given back at once, if it is as long.
 const GIVEN_BYTES_MIN: usize = 256 << 10;
-/// Where more is to be given back than this, which takes a millisecond, a worker leaves all of it to another thread.
+/// Where more is to be given back than this, which takes a millisecond, a worker leaves all of it to the pager.
 const WORKER_BYTES_MAX: usize = 8 << 20;
 
 /// Where the space begins, once it is reserved, and its bytes; what is known of its units lies before it.
@@ -44,8 +45,6 @@ static EXTENTS: Mutex<Extents<'static>> = Mutex::new(Extents::new());
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
 /// Memory is short.
 static IS_PRESSING: AtomicBool = AtomicBool::new(false);
-/// A worker has left free memory for [`give_back`].
-static IS_LEFT: AtomicBool = AtomicBool::new(false);
 
 fn lock() -> MutexGuard<'static, Extents<'static>> {
     EXTENTS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -138,13 +137,8 @@ pub fn keep_less(is_pressing: bool) {
     }
 }
 
-/// Has a worker left more free memory than it may give to the system, since this was asked last?
-pub fn is_much_left() -> bool {
-    IS_LEFT.swap(false, Relaxed)
-}
-
-/// Gives it to the system: a millisecond for every 10 MB.
-pub fn give_back() {
+/// Gives the system what workers have left.
+pub(super) fn give_back() {
     keep_little(lock());
 }
 
@@ -159,7 +153,7 @@ fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
         };
         let Some(excess) = extents.used().checked_sub(kept).filter(|excess| *excess > 0) else { return };
         if excess > WORKER_BYTES_MAX / UNIT_BYTES && worker().is_some() {
-            return IS_LEFT.store(true, Relaxed);
+            return pager::give_back();
         }
         let most = excess.max(GIVEN_BYTES_MIN / UNIT_BYTES) as u32;
         let Some(spare) = extents.spare(most, excess > kept) else { return };

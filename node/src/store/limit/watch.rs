@@ -117,17 +117,14 @@ impl Watch {
             node.limit.learn(resident.saturating_sub(self.held), data, &mut self.losses);
         }
         self.pages.follow(data, allocator::long_bytes(), resident, node.live.maxmemory());
-        allocator::purge_soon(is_swollen);
-        if allocator::is_much_left() {
-            // It ends by itself, and holds nothing of the node.
-            node.executor().spawn_aside(async { allocator::give_back() });
-        }
+        allocator::keep_less(is_swollen);
+        allocator::give_back();
         let over = resident.saturating_sub(self.held + node.limit.base.load(Relaxed) + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
         // It takes up to a millisecond for each GiB of data.
         let pause = if is_swollen { LOOK_NEAR } else { LOOK } * (1 + (data >> 30) as u32);
         if over > part && self.tidy.is_due(now, over, part / 2, pause) {
-            node.executor().on_each(if is_swollen { allocator::tidy_at_once } else { allocator::tidy });
+            node.executor().on_each(allocator::tidy);
         }
         node.limit.peak.fetch_max(node.used_memory(), Relaxed);
     }
