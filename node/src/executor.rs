@@ -53,6 +53,20 @@ pub fn let_others_go_first() {
     }
 }
 
+/// From now on this thread only frees memory, and holds no lock meanwhile: see [`pause_in_freeing`].
+pub fn keep_house() {
+    give_way();
+    IS_HOUSEKEEPER.set(true);
+}
+
+/// Between two pieces of what takes long to free: a thread that [keeps house](keep_house) lets others go first. Any other
+/// goes on, since it may hold a lock.
+pub fn pause_in_freeing() {
+    if IS_HOUSEKEEPER.get() {
+        let_others_go_first();
+    }
+}
+
 /// What a thread has given away.
 #[derive(Clone, Copy)]
 struct Courtesy {
@@ -70,6 +84,7 @@ impl Courtesy {
 
 thread_local! {
     static COURTESY: Cell<Courtesy> = const { Cell::new(Courtesy { next: Tick(0) }) };
+    static IS_HOUSEKEEPER: Cell<bool> = const { Cell::new(false) };
     static WORKER: Cell<Option<usize>> = const { Cell::new(None) };
 }
 

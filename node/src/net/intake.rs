@@ -33,9 +33,7 @@ const SENDING: Duration = Duration::from_millis(50);
 const SENDING_BYTE_NANOS: u64 = 31;
 /// However much it has sent, it is not waited for any longer at a time.
 const SILENCE_MAX: Duration = Duration::from_millis(200);
-/// The node is crowded while this part of its limit has been read beside the budget.
-const CROWD_PART: u64 = 64;
-/// So much longer a client is waited for then.
+/// So much longer a client is waited for while the node is crowded: as much as the budget has been read beside it.
 const GRACE: Duration = Duration::from_secs(1);
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -93,7 +91,7 @@ impl Intake {
             shares: shares.into_iter().collect(),
             sent_by: Instant::now() + SENDING,
             read: 0,
-            crowd: limit / CROWD_PART,
+            crowd: limit / LIMIT_PART,
             tally: Arc::clone(&self.tally),
         }
     }

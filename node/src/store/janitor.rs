@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Garbage;
-use crate::executor::{give_way, let_others_go_first};
+use crate::executor::{keep_house, pause_in_freeing};
 
 /// Pieces of garbage that may wait; beyond that the worker that made one drops it itself. Whole partitions are not counted:
 /// all of them come at once, and take longer to be filled again than to be dropped.
@@ -56,12 +56,12 @@ impl Janitor {
 }
 
 fn drop_all(pieces: Receiver<Piece>) {
-    give_way();
+    keep_house();
     for (garbage, _place) in pieces {
         let was_table = garbage.has_table();
         drop(garbage);
         if was_table {
-            let_others_go_first();
+            pause_in_freeing();
         }
     }
 }

@@ -21,12 +21,16 @@ use smallvec::SmallVec;
 
 use super::gather::{Mover, Pieces, Scattered};
 use super::text::Text;
+use crate::executor::pause_in_freeing;
 
 /// Items of a block. With more, blocks would stand in larger pages of the allocator, which seldom become free as a whole.
 const BLOCK_ITEMS: usize = 256;
 /// Items for each table, on average. One that is not divided yet has up to twice as many, which is what a table with
 /// 1024 buckets holds.
 const TABLE_ITEMS: usize = 448;
+
+/// Blocks that are dropped without a pause: some tenths of a millisecond.
+const DROPPED_BLOCKS: usize = 16;
 
 /// What `Arc` keeps beside a value: two counts.
 const ALLOCATED_BYTES: usize = 2 * size_of::<usize>();
@@ -216,6 +220,15 @@ impl<T> Default for Members<T> {
     }
 }
 
+impl<T> Drop for Members<T> {
+    fn drop(&mut self) {
+        while self.blocks.len() > DROPPED_BLOCKS {
+            self.blocks.truncate(self.blocks.len() - DROPPED_BLOCKS);
+            pause_in_freeing();
+        }
+    }
+}
+
 impl<T: Named + Clone> Members<T> {
     /// Number of items.
     #[must_use]
@@ -301,8 +314,8 @@ impl<T: Named + Clone> Members<T> {
     }
 
     /// All items, in order, taken out.
-    pub fn into_items(self) -> impl Iterator<Item = T> {
-        self.blocks.into_iter().flat_map(Arc::unwrap_or_clone)
+    pub fn into_items(mut self) -> impl Iterator<Item = T> {
+        std::mem::take(&mut self.blocks).into_iter().flat_map(Arc::unwrap_or_clone)
     }
 
     /// What it holds on the heap, without what its items hold there, bytes.

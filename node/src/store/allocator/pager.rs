@@ -1,4 +1,4 @@
-//! The thread that gets memory from the system and gives it back, so that no worker waits for either.
+//! The thread that gets memory from the system and gives it back, so that no worker waits long for either.
 //!
 //! For: making large pages before they are needed. Whoever touches one of 2 MiB first waits until it is full of zeros: for
 //! 0.1 ms, but for 4 to 20 on a virtual machine whose host finds memory only then. And giving back what is free, which takes
@@ -16,7 +16,7 @@ use libmimalloc_sys::{mi_collect, mi_option_set};
 use rustix::mm::{Advice, madvise};
 
 use super::{PURGE_DELAY, SHORT_BYTES_MAX, space};
-use crate::executor::give_way;
+use crate::executor::keep_house;
 
 const PAGE_BYTES: usize = 2 << 20;
 /// So many pages are ready behind the last that is used.
@@ -74,7 +74,7 @@ fn wake() {
 
 #[expect(unsafe_code, reason = "asking the system for memory has no safe face")]
 fn run() {
-    give_way();
+    keep_house();
     let mut served = std::ptr::null_mut();
     loop {
         let front = FRONT.load(Relaxed);

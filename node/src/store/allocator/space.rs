@@ -18,7 +18,7 @@ use rustix::param::page_size;
 
 use super::extents::{Extents, Kind, Spare, Unit};
 use super::pager;
-use crate::executor::worker;
+use crate::executor::{pause_in_freeing, worker};
 
 /// What is taken is a multiple of that, and begins at one.
 pub const UNIT_BYTES: usize = 1 << 10;
@@ -35,6 +35,8 @@ const KEPT_BYTES_MIN: usize = 4 << 20;
 const KEPT_PART_PRESSING: usize = 96;
 /// So much of an extent is given back at once, if it is as long.
 const GIVEN_BYTES_MIN: usize = 256 << 10;
+/// And so much at most.
+const GIVEN_BYTES_MAX: usize = 4 << 20;
 /// Where more is to be given back than this, which takes a millisecond, a worker leaves all of it to the pager.
 const WORKER_BYTES_MAX: usize = 8 << 20;
 
@@ -129,7 +131,8 @@ pub fn resize(place: *const u8, old: usize, new: usize) -> bool {
     true
 }
 
-/// While memory is short, hardly any is kept free.
+/// While memory is short, hardly any is kept free. The caller gives it back, unless it is much: the pager may have to wait
+/// for a processor.
 pub fn keep_less(is_pressing: bool) {
     IS_PRESSING.store(is_pressing, Relaxed);
     if is_pressing {
@@ -145,8 +148,8 @@ pub(super) fn give_back() {
 /// Gives free memory to the system, if there is much.
 fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
     loop {
-        let taken = extents.len() as usize - extents.free();
-        let kept = if IS_PRESSING.load(Relaxed) {
+        let (taken, is_pressing) = (extents.len() as usize - extents.free(), IS_PRESSING.load(Relaxed));
+        let kept = if is_pressing {
             taken / KEPT_PART_PRESSING
         } else {
             (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES)
@@ -155,7 +158,7 @@ fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
         if excess > WORKER_BYTES_MAX / UNIT_BYTES && worker().is_some() {
             return pager::give_back();
         }
-        let most = excess.max(GIVEN_BYTES_MIN / UNIT_BYTES) as u32;
+        let most = excess.clamp(GIVEN_BYTES_MIN / UNIT_BYTES, GIVEN_BYTES_MAX / UNIT_BYTES) as u32;
         let Some(spare) = extents.spare(most, excess > kept) else { return };
         // It is nobody's meanwhile.
         drop(extents);
@@ -164,6 +167,11 @@ fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
         extents.give(spare.whole, if is_gone { Kind::Fresh } else { Kind::Used });
         if !is_gone {
             return;
+        }
+        if !is_pressing {
+            drop(extents);
+            pause_in_freeing();
+            extents = lock();
         }
     }
 }
