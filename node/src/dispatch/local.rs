@@ -259,7 +259,11 @@ impl Batch {
     fn links_take_large(&self, node: &Node, id: PartitionId, caller: Caller) -> bool {
         // A forwarded write would be sent again for each attempt, and seldom come at the right moment.
         let needs_credit = caller.port != Port::Forwarded && !self.is_overdue;
-        let has_room = |link: &Link| !link.is_full(Lane::Large) && (!needs_credit || link.ask_for_credit());
+        let has_room = |link: &Link| {
+            !link.is_full(Lane::Large)
+                && (self.is_overdue || !link.is_paused())
+                && (!needs_credit || link.ask_for_credit())
+        };
         // Who finds the partition occupied is asked again in its turn.
         let mut held = node.store().lock_unless_occupied(id);
         let primary = held.as_mut().and_then(|held| held.as_primary_mut());

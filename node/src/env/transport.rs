@@ -123,7 +123,9 @@ mod system {
 
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             // A busy machine makes a handshake slow now and then.
+            let deadline = std::time::Instant::now() + Duration::from_secs(10);
             let (mut writer, mut reader) = loop {
+                assert!(std::time::Instant::now() < deadline, "no handshake was quick");
                 let writer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
                 let (reader, _) = listener.accept().await.unwrap();
                 if round_trip(&reader).unwrap() <= NEAR {

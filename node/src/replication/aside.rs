@@ -53,6 +53,11 @@ impl<T: Send + 'static> Aside<T> {
         !self.under_way.is_empty()
     }
 
+    /// Of the frames whose outcome is not known.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// An outcome has to be waited for before the next frame.
     pub fn is_full(&self) -> bool {
         let at_hand = self.under_way.front().unwrap_or(&0);

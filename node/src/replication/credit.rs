@@ -5,9 +5,15 @@
 //! Not here: how much that is (`store::limit`), chunks of streams (`rebalance::window`).
 
 use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::env::Tick;
 
 /// What may be under way however little is granted, bytes: several of the shortest large writes.
 const BYTES_MIN: u64 = 1 << 20;
+/// For so long a replica that grants nothing at all is sent no large write, as long values of its own clients wait: then
+/// it is something else that takes its memory.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// How much of a credit is left.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,6 +36,28 @@ pub struct Credit {
     bytes: u64,
     /// A write was turned away, and there has been no room since.
     is_awaited: bool,
+}
+
+/// Of large writes: none is sent for a moment while too much is resident at the replica.
+#[derive(Default)]
+pub struct Pause {
+    /// Since when it grants nothing.
+    since: Option<Tick>,
+    is_on: bool,
+}
+
+impl Pause {
+    /// Do large writes wait?
+    pub fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    /// The replica grants so many bytes. True if writes that wait may go on.
+    pub fn note(&mut self, granted: Option<u64>, now: Tick) -> bool {
+        self.since = (granted == Some(0)).then(|| self.since.unwrap_or(now));
+        let is_on = self.since.is_some_and(|since| now.since(since) < PAUSE_MAX);
+        std::mem::replace(&mut self.is_on, is_on) && !is_on
+    }
 }
 
 impl Credit {
@@ -84,6 +112,18 @@ mod tests {
         assert!(credit.renew(2, granted));
         assert!(credit.ask());
         assert!(!credit.renew(3, granted));
+    }
+
+    #[test]
+    fn a_pause_lasts_while_nothing_is_granted_but_not_for_long() {
+        let mut pause = Pause::default();
+        let mut note = |granted, after| (pause.note(granted, Tick(1) + after), pause.is_on());
+        assert_eq!(note(None, Duration::ZERO), (false, false));
+        assert_eq!(note(Some(0), Duration::ZERO), (false, true));
+        assert_eq!(note(Some(1), PAUSE_MAX / 2), (true, false));
+        assert_eq!(note(Some(0), PAUSE_MAX), (false, true));
+        assert_eq!(note(Some(0), 2 * PAUSE_MAX), (true, false));
+        assert_eq!(note(Some(0), 3 * PAUSE_MAX), (false, false));
     }
 
     #[test]

@@ -29,6 +29,7 @@ use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
+use crate::store::limit::Coming;
 use crate::store::row::AT_ONCE;
 use crate::store::{Garbage, Partition, Source, Store, near};
 
@@ -73,31 +74,11 @@ async fn follow_frames(
     let [mut signs_of_life, mut still_short] = [SIGN_OF_LIFE, STILL_SHORT].map(tokio::time::interval);
     signs_of_life.set_missed_tick_behavior(MissedTickBehavior::Delay);
     still_short.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut coming = Coming::to(node);
+    let (mut compared, mut is_due) = (Vec::new(), false);
     loop {
-        let (mut compared, mut is_due) = (Vec::new(), false);
-        let mut next = tokio::select! {
-            biased;
-            frame = connection.reader.read() => match frame.map_err(text)? {
-                Some(frame) => Some(frame),
-                None => return Ok(()),
-            },
-            applied = aside.applied(), if aside.is_busy() => {
-                last.large = applied?.told(&mut compared);
-                is_due = true;
-                None
-            }
-            _ = signs_of_life.tick() => {
-                // Shortage and credit change with what others send.
-                is_due = aside.is_busy() || node.live.maxmemory() > 0;
-                None
-            }
-            _ = still_short.tick(), if was_short => {
-                is_due = true;
-                None
-            }
-        };
         // Frames that are already here are acknowledged together.
-        while let Some(frame) = next {
+        while let Some(frame) = connection.reader.buffered().map_err(text)? {
             node.stats.of(worker_number()).add(Counter::ReplicationBytesIn, frame.body.len() as u64);
             match frame.kind {
                 MESSAGES => {
@@ -127,15 +108,32 @@ async fn follow_frames(
                 }
                 kind => return Err(format!("unexpected frame of kind {kind}")),
             }
-            next = connection.reader.buffered().map_err(text)?;
         }
         while let Some(applied) = aside.applied_already() {
             last.large = applied?.told(&mut compared);
             is_due = true;
         }
+        is_due |= coming.set(connection.reader.announced() + aside.bytes());
         if is_due {
+            let compared = std::mem::take(&mut compared);
             was_short = answer(node, sender, &mut connection.writer, last, compared).await.map_err(text)?;
         }
+        is_due = tokio::select! {
+            biased;
+            is_open = connection.reader.fill() => {
+                if !is_open.map_err(text)? {
+                    return Ok(());
+                }
+                false
+            }
+            applied = aside.applied(), if aside.is_busy() => {
+                last.large = applied?.told(&mut compared);
+                true
+            }
+            // Shortage and credit change with what others send.
+            _ = signs_of_life.tick() => aside.is_busy() || node.live.maxmemory() > 0,
+            _ = still_short.tick(), if was_short => true,
+        };
     }
 }
 
@@ -149,7 +147,7 @@ async fn answer(
 ) -> Result<bool, PeerError> {
     let answer = Answer { acknowledged, shortage: node.shortage(sender), credit: node.credit(), compared };
     writer.send(ANSWER, &answer.encode(writer.version())).await?;
-    Ok(answer.shortage.is_some() && writer.version() >= SHORTAGE_SINCE)
+    Ok((answer.shortage.is_some() || answer.credit == Some(0)) && writer.version() >= SHORTAGE_SINCE)
 }
 
 /// Waits for a frame to be applied, and tells the peer meanwhile that this node is at work.

@@ -24,6 +24,7 @@ use super::credit::Balance;
 use super::message::{Acknowledged, Message};
 use super::outbox::{Outbox, written};
 use super::stopwatch::Stopwatch;
+use crate::env::Tick;
 
 /// Pending bytes at which a lane takes no more writes until the peer reads, bytes: several round
 /// trips of a fast network, and small beside a node's memory. (A large value that waits is shared with the store,
@@ -268,16 +269,22 @@ impl Link {
         lock(&self.outbox).credit.ask()
     }
 
+    /// Is so much resident at the peer that large writes wait? [`Self::grant`] tells when that is over.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        lock(&self.outbox).pause.is_on()
+    }
+
     /// The peer grants so many bytes beyond what it has acknowledged. Short writes wait here as copies, so they get no more
     /// than this node can spare itself (`own`). True if writes that wait may go on.
-    pub fn grant(&self, credit: Option<u64>, own: Option<u64>) -> bool {
+    pub fn grant(&self, credit: Option<u64>, own: Option<u64>, now: Tick) -> bool {
         let (mut outbox, Acknowledged { small, large }) = (lock(&self.outbox), self.acknowledged());
         let balances = || [&self.small, &self.large].map(|track| track.balance.load(Ordering::Relaxed));
         let (before, short) = (balances(), credit.into_iter().chain(own).min());
         outbox.small_credit.renew(small, short);
         outbox.followers_credit.renew(large, short);
         self.note_pending(&outbox);
-        outbox.credit.renew(large, credit) || balances() != before
+        outbox.credit.renew(large, credit) | outbox.pause.note(credit, now) || balances() != before
     }
 
     /// The lane that a small message goes to whose partition's last one is at `sent`.

@@ -140,7 +140,7 @@ fn a_large_message_waits_for_the_small_ones_before_it_and_for_no_others() {
 fn short_writes_wait_for_credit_until_enough_is_acknowledged() {
     let (link, granted) = (link(), 2 << 20);
     for (credit, own) in [(Some(granted), None), (None, Some(granted)), (Some(9 * granted), Some(granted))] {
-        link.grant(credit, own);
+        link.grant(credit, own, Tick(1));
         let count = |worst| spend(&link, Lane::Small, worst);
         assert_eq!([Balance::Good, Balance::Low].map(count), [11, 10]);
         let (last, _) = std::iter::from_fn(|| link.try_take()).last().unwrap();
@@ -150,14 +150,14 @@ fn short_writes_wait_for_credit_until_enough_is_acknowledged() {
                 && link.has_credit(Lane::Large, Balance::Low)
         );
         link.acknowledge(small(last)).unwrap();
-        assert!(link.grant(credit, own) && link.has_credit(Lane::Small, Balance::Low));
+        assert!(link.grant(credit, own, Tick(1)) && link.has_credit(Lane::Small, Balance::Low));
     }
 }
 
 #[test]
 fn short_writes_behind_a_large_one_have_a_credit_of_their_own() {
     let link = link();
-    link.grant(Some(0), None);
+    link.grant(Some(0), None, Tick(1));
     append(&link, 7, 8 << 20);
     let count = spend(&link, Lane::Large, Balance::Low);
     assert!(count == 11 && link.has_credit(Lane::Small, Balance::Low), "{count}");

@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 
-use super::credit::Credit;
+use super::credit::{Credit, Pause};
 use super::link::{Lane, Place};
 use super::message::{Acknowledged, Message};
 
@@ -34,6 +34,7 @@ pub(super) struct Outbox {
     in_large: HashMap<PartitionId, u64>,
     /// Of large writes.
     pub credit: Credit,
+    pub pause: Pause,
     /// Of the frames that were taken from the small lane.
     pub small_credit: Credit,
     /// Of short writes that follow others in the large lane.

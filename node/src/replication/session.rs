@@ -144,7 +144,7 @@ async fn read_answers(node: &Arc<Node>, link: &Arc<Link>, reader: &mut FrameRead
         }
         link.acknowledge(acknowledged).map_err(|error| error.to_string())?;
         link.stopwatch.acknowledged(acknowledged.small, node.clock());
-        if link.grant(credit, node.credit()) || has_compared {
+        if link.grant(credit, node.credit(), node.clock().now()) || has_compared {
             node.notify_changed();
         }
     }

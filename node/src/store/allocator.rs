@@ -16,7 +16,7 @@ use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_option_use_numa
 use mimalloc::MiMalloc;
 
 pub use self::pager::{give_back, start_pager};
-pub use self::space::keep_less;
+pub use self::space::keep_within;
 use super::near::LINE_BYTES;
 
 /// How long free pages are kept, ms. The crate has no name for this option, which comes before one that it names.
@@ -115,6 +115,12 @@ pub fn fitting(bytes: usize) -> usize {
 #[must_use]
 pub fn long_bytes() -> u64 {
     space::taken() as u64
+}
+
+/// What is kept free for long allocations, and is resident, bytes.
+#[must_use]
+pub fn kept_bytes() -> u64 {
+    space::kept() as u64
 }
 
 /// Takes back what is free of this thread's memory, and has whole pages given to the system.

@@ -2,7 +2,8 @@
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`swell`), room on this node (`here`) and on
-//! those that have copies (`peers`), who gives how much (`shares`), making it (`evictor`), which keys go (`evict`).
+//! those that have copies (`peers`), copies on their way (`coming`), who gives how much (`shares`), making it (`evictor`),
+//! which keys go (`evict`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
@@ -14,6 +15,7 @@
 //! copies of says so to their primaries, and they evict for it.
 
 pub mod again;
+mod coming;
 mod evictor;
 mod here;
 mod pages;
@@ -32,6 +34,7 @@ use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
 
+pub use self::coming::Coming;
 use self::here::Here;
 pub use self::pages::choose_pages;
 use self::peers::Peers;
@@ -92,6 +95,8 @@ pub struct Limit {
     /// Much was wasted at a look.
     wasteful: Notify,
     peak: AtomicU64,
+    /// Bytes of copies that are [on their way](Coming).
+    coming: AtomicU64,
     swell: Swell,
     shares: ArcSwap<Shares>,
     here: Here,
@@ -145,6 +150,7 @@ impl Limit {
             waste: AtomicU64::new(0),
             wasteful: Notify::new(),
             peak: AtomicU64::new(0),
+            coming: AtomicU64::new(0),
             swell: Swell::default(),
             shares: ArcSwap::default(),
             here: Here::new(),
@@ -237,13 +243,14 @@ impl Node {
         limit > 0 && self.used_memory() + wasted > limit / 2
     }
 
-    /// What would be too much with `more` bytes of data, if anything.
+    /// What would be too much with the copies that are on their way and `more` bytes of data, if anything.
     fn excess(&self, more: usize) -> Option<Excess> {
         let limit = self.live.maxmemory();
         if limit == 0 {
             return None;
         }
-        let bytes = (self.used_memory() + more as u64).saturating_sub(limit);
+        let bytes =
+            (self.used_memory() + self.limit.coming.load(Relaxed) + more as u64).saturating_sub(limit);
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 

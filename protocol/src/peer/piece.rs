@@ -76,6 +76,12 @@ impl Assembly {
         self.streams.iter().all(Option::is_none)
     }
 
+    /// Bytes that the frames under way will have together.
+    #[must_use]
+    pub fn announced(&self) -> usize {
+        self.streams.iter().flatten().map(|partial| partial.total).sum()
+    }
+
     /// Takes a piece; gives the frame's kind and body if it was the last. All frames under way have at most
     /// `limit` bytes together.
     ///
@@ -87,7 +93,7 @@ impl Assembly {
         }
         let (stream, kind) = (piece.get_u8(), piece.get_u8());
         let (total, offset) = (piece.get_u32() as usize, piece.get_u32() as usize);
-        let under_way: usize = self.streams.iter().flatten().map(|partial| partial.total).sum();
+        let under_way = self.announced();
         let slot = self.streams.get_mut(usize::from(stream)).ok_or(PieceError::Malformed)?;
         if kind == PIECE {
             return Err(PieceError::Malformed);

@@ -74,28 +74,46 @@ impl FrameReader {
             if let Some(frame) = self.buffered()? {
                 return Ok(Some(frame));
             }
-            let missing = match self.header {
-                Some(header) => header.length.saturating_sub(self.buffer.len()),
-                None => HEADER_BYTES.saturating_sub(self.buffer.len()),
-            };
-            if self.buffer.is_empty() {
-                // From the front again, which is still in the processor's caches, unless a frame is kept.
-                let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
-            }
-            // A long body gets its whole room once, so that it is never copied from buffer to buffer.
-            if self.buffer.capacity() - self.buffer.len() < missing.max(READ_BYTES / 16) {
-                self.buffer.reserve(missing.max(READ_BYTES));
-            }
-            let count = self.socket.read_buf(&mut self.buffer).await?;
-            if count == 0 {
-                let between = self.header.is_none() && self.buffer.is_empty() && self.assembly.is_empty();
-                return if between { Ok(None) } else { Err(PeerError::Truncated) };
-            }
-            if count > READ_BYTES {
-                // Taking memory for it may cost far more than copying it.
-                tokio::task::yield_now().await;
+            if !self.fill().await? {
+                return Ok(None);
             }
         }
+    }
+
+    /// Waits for more bytes, when nothing is [buffered](Self::buffered); false when the peer closed the connection between
+    /// two frames. Safe to cancel, if the caller looks at what is buffered afterwards.
+    ///
+    /// # Errors
+    /// When the socket fails, or the connection ends within a frame.
+    pub async fn fill(&mut self) -> Result<bool, PeerError> {
+        let missing = match self.header {
+            Some(header) => header.length.saturating_sub(self.buffer.len()),
+            None => HEADER_BYTES.saturating_sub(self.buffer.len()),
+        };
+        if self.buffer.is_empty() {
+            // From the front again, which is still in the processor's caches, unless a frame is kept.
+            let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
+        }
+        // A long body gets its whole room once, so that it is never copied from buffer to buffer.
+        if self.buffer.capacity() - self.buffer.len() < missing.max(READ_BYTES / 16) {
+            self.buffer.reserve(missing.max(READ_BYTES));
+        }
+        let count = self.socket.read_buf(&mut self.buffer).await?;
+        if count == 0 {
+            let between = self.header.is_none() && self.buffer.is_empty() && self.assembly.is_empty();
+            return if between { Ok(false) } else { Err(PeerError::Truncated) };
+        }
+        if count > READ_BYTES {
+            // Taking memory for it may cost far more than copying it.
+            tokio::task::yield_now().await;
+        }
+        Ok(true)
+    }
+
+    /// Bytes of the long frames that have begun to arrive.
+    #[must_use]
+    pub fn announced(&self) -> usize {
+        self.assembly.announced()
     }
 
     /// A frame that has already arrived, without waiting.

@@ -8,7 +8,7 @@
 
 use std::ptr;
 use std::sync::atomic::{
-    AtomicBool, AtomicPtr, AtomicUsize,
+    AtomicPtr, AtomicUsize,
     Ordering::{Acquire, Relaxed, Release},
 };
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -31,7 +31,7 @@ const STEP_BYTES: usize = 64 << 20;
 /// go, gaps of some 5 % are never filled, and with this part a tenth of what is written needs new memory.
 const KEPT_PART: usize = 24;
 const KEPT_BYTES_MIN: usize = 4 << 20;
-/// The part that is kept while memory is short.
+/// The part that is kept however short memory is.
 const KEPT_PART_PRESSING: usize = 96;
 /// So much of an extent is given back at once, if it is as long.
 const GIVEN_BYTES_MIN: usize = 256 << 10;
@@ -45,8 +45,8 @@ static BEGIN: AtomicPtr<u8> = AtomicPtr::new(ptr::null_mut());
 static LENGTH: AtomicUsize = AtomicUsize::new(0);
 static EXTENTS: Mutex<Extents<'static>> = Mutex::new(Extents::new());
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
-/// Memory is short.
-static IS_PRESSING: AtomicBool = AtomicBool::new(false);
+/// What is taken and what is kept free should be no more than that together, bytes.
+static CEILING: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 fn lock() -> MutexGuard<'static, Extents<'static>> {
     EXTENTS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -64,6 +64,11 @@ const fn table_bytes(bytes: usize) -> usize {
 /// Bytes that are taken.
 pub fn taken() -> usize {
     TAKEN.load(Relaxed)
+}
+
+/// Bytes that are free, and were not given back.
+pub fn kept() -> usize {
+    lock().used() * UNIT_BYTES
 }
 
 fn count(taken: u32, given: u32) {
@@ -92,6 +97,7 @@ pub fn take(bytes: usize) -> Option<*mut u8> {
         }
     };
     count(length, 0);
+    keep_below_ceiling(extents);
     Some(BEGIN.load(Relaxed).wrapping_add(start as usize * UNIT_BYTES))
 }
 
@@ -131,12 +137,16 @@ pub fn resize(place: *const u8, old: usize, new: usize) -> bool {
     true
 }
 
-/// While memory is short, hardly any is kept free. The caller gives it back, unless it is much: the pager may have to wait
-/// for a processor.
-pub fn keep_less(is_pressing: bool) {
-    IS_PRESSING.store(is_pressing, Relaxed);
-    if is_pressing {
-        keep_little(lock());
+/// From now on hardly any memory is kept free that would make long allocations more than so many bytes. The caller gives it
+/// back, unless it is much: the pager may have to wait for a processor.
+pub fn keep_within(bytes: u64) {
+    CEILING.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
+    keep_below_ceiling(lock());
+}
+
+fn keep_below_ceiling(extents: MutexGuard<'static, Extents<'static>>) {
+    if taken() + extents.used() * UNIT_BYTES > CEILING.load(Relaxed) {
+        keep_little(extents);
     }
 }
 
@@ -148,12 +158,10 @@ pub(super) fn give_back() {
 /// Gives free memory to the system, if there is much.
 fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
     loop {
-        let (taken, is_pressing) = (extents.len() as usize - extents.free(), IS_PRESSING.load(Relaxed));
-        let kept = if is_pressing {
-            taken / KEPT_PART_PRESSING
-        } else {
-            (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES)
-        };
+        let taken = extents.len() as usize - extents.free();
+        let usual = (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES);
+        let room = (CEILING.load(Relaxed) / UNIT_BYTES).saturating_sub(taken);
+        let (kept, is_pressing) = (room.clamp(taken / KEPT_PART_PRESSING, usual), room < usual);
         let Some(excess) = extents.used().checked_sub(kept).filter(|excess| *excess > 0) else { return };
         if excess > WORKER_BYTES_MAX / UNIT_BYTES && worker().is_some() {
             return pager::give_back();

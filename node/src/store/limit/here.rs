@@ -41,7 +41,7 @@ pub(super) struct Here {
     awaited: AtomicU64,
     /// The same until it has come again, or is not expected any more.
     expected: AtomicU64,
-    /// There is such a write.
+    /// There is such a write, or a copy comes for which there is no room.
     asked: Notify,
     work: Mutex<Work>,
 }
@@ -128,8 +128,13 @@ impl Here {
         self.expected.fetch_max(bytes as u64, Relaxed);
         drop(work);
         self.awaited.fetch_max(bytes.max(1) as u64, Relaxed);
-        self.asked.notify_one();
+        self.ask();
         Room::Later
+    }
+
+    /// Has the task look at once whether room is missing.
+    pub(super) fn ask(&self) {
+        self.asked.notify_one();
     }
 
     /// The most that a write brings that waits, or has and is expected, bytes.
@@ -233,7 +238,7 @@ impl Here {
         node.notify_changed();
     }
 
-    /// Waits for a write that waits.
+    /// Waits until somebody [asks](Self::ask).
     pub(super) async fn asked(&self) {
         self.asked.notified().await;
     }

@@ -35,6 +35,8 @@ const HELD_PART: u64 = 8;
 /// When more is resident than is needed, by this part of the data, threads take back what others have freed of their
 /// memory.
 const TIDY_PART: u64 = 32;
+/// What is resident beside long allocations is taken to fall by this part of the limit at most, from look to look.
+const SHORT_FALL_PART: u64 = 256;
 /// After so long far above the limit all primaries give in full, unless any key may go: well before writes are
 /// refused (`PATIENCE`).
 const STUCK: Duration = Duration::from_millis(500);
@@ -47,6 +49,8 @@ pub(super) struct Watch {
     hoard: Hoard,
     /// What clients and links held then, bytes.
     held: u64,
+    /// What is resident beside long allocations, bytes.
+    short: u64,
     losses: VecDeque<u64>,
     tidy: Again,
     pages: LargePages,
@@ -80,6 +84,7 @@ impl Watch {
             growth: Growth::default(),
             hoard: Hoard::default(),
             held: 0,
+            short: 0,
             losses: VecDeque::with_capacity(LOOKS),
             tidy: Again::new(now),
             pages: LargePages::default(),
@@ -116,8 +121,10 @@ impl Watch {
         if self.held <= data.max(DATA_MIN) / HELD_PART {
             node.limit.learn(resident.saturating_sub(self.held), data, &mut self.losses);
         }
-        self.pages.follow(data, allocator::long_bytes(), resident, node.live.maxmemory());
-        allocator::keep_less(is_swollen);
+        let limit = node.live.maxmemory();
+        self.pages.follow(data, allocator::long_bytes(), resident, limit);
+        let ceiling = self.long_ceiling(resident + node.limit.reserved(data, limit), limit);
+        allocator::keep_within(if is_swollen { 0 } else { ceiling });
         allocator::give_back();
         let over = resident.saturating_sub(self.held + node.limit.base.load(Relaxed) + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
@@ -127,6 +134,18 @@ impl Watch {
             node.executor().on_each(allocator::tidy);
         }
         node.limit.peak.fetch_max(node.used_memory(), Relaxed);
+    }
+
+    /// What long allocations may take with what is kept free for them, bytes. Those of clients count: what makes way for
+    /// them here is no data.
+    fn long_ceiling(&mut self, resident: u64, limit: u64) -> u64 {
+        if limit == 0 {
+            return u64::MAX;
+        }
+        // It seems less while room for a long value is not filled yet.
+        let seen = resident.saturating_sub(allocator::long_bytes() + allocator::kept_bytes());
+        self.short = seen.max(self.short.saturating_sub(limit / SHORT_FALL_PART));
+        (limit + limit / NEAR_PART).saturating_sub(self.short)
     }
 
     /// Finds out whose data fills the node, now and then, while it is nearly full.
