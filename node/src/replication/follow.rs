@@ -113,7 +113,8 @@ async fn follow_frames(
             last.large = applied?.told(&mut compared);
             is_due = true;
         }
-        is_due |= coming.set(connection.reader.announced() + aside.bytes());
+        let announced: usize = connection.reader.begun().map(|begun| begun.total).sum();
+        is_due |= coming.set(announced + aside.bytes());
         if is_due {
             let compared = std::mem::take(&mut compared);
             was_short = answer(node, sender, &mut connection.writer, last, compared).await.map_err(text)?;

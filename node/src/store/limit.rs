@@ -2,7 +2,7 @@
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`swell`), room on this node (`here`) and on
-//! those that have copies (`peers`), copies on their way (`coming`), who gives how much (`shares`), making it (`evictor`),
+//! those that have copies (`peers`), values on their way (`coming`), who gives how much (`shares`), making it (`evictor`),
 //! which keys go (`evict`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
@@ -95,7 +95,7 @@ pub struct Limit {
     /// Much was wasted at a look.
     wasteful: Notify,
     peak: AtomicU64,
-    /// Bytes of copies that are [on their way](Coming).
+    /// Bytes of long values that are [on their way](Coming).
     coming: AtomicU64,
     swell: Swell,
     shares: ArcSwap<Shares>,
@@ -243,7 +243,7 @@ impl Node {
         limit > 0 && self.used_memory() + wasted > limit / 2
     }
 
-    /// What would be too much with the copies that are on their way and `more` bytes of data, if anything.
+    /// What would be too much with the values that are on their way and `more` bytes of data, if anything.
     fn excess(&self, more: usize) -> Option<Excess> {
         let limit = self.live.maxmemory();
         if limit == 0 {

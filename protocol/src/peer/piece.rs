@@ -63,6 +63,17 @@ struct Partial {
     body: BytesMut,
 }
 
+/// What is known of a frame that is not whole yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Begun<'a> {
+    /// Its kind.
+    pub kind: u8,
+    /// Bytes that its body will have.
+    pub total: usize,
+    /// What has come of them.
+    pub front: &'a [u8],
+}
+
 /// The frames of one connection that are under way.
 #[derive(Debug, Default)]
 pub struct Assembly {
@@ -76,10 +87,9 @@ impl Assembly {
         self.streams.iter().all(Option::is_none)
     }
 
-    /// Bytes that the frames under way will have together.
-    #[must_use]
-    pub fn announced(&self) -> usize {
-        self.streams.iter().flatten().map(|partial| partial.total).sum()
+    /// The frames under way.
+    pub fn begun(&self) -> impl Iterator<Item = Begun<'_>> {
+        self.streams.iter().flatten().map(|it| Begun { kind: it.kind, total: it.total, front: &it.body })
     }
 
     /// Takes a piece; gives the frame's kind and body if it was the last. All frames under way have at most
@@ -93,7 +103,7 @@ impl Assembly {
         }
         let (stream, kind) = (piece.get_u8(), piece.get_u8());
         let (total, offset) = (piece.get_u32() as usize, piece.get_u32() as usize);
-        let under_way = self.announced();
+        let under_way: usize = self.begun().map(|begun| begun.total).sum();
         let slot = self.streams.get_mut(usize::from(stream)).ok_or(PieceError::Malformed)?;
         if kind == PIECE {
             return Err(PieceError::Malformed);

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use korum_protocol::command::{Flags, resolve};
+use korum_protocol::command::{Flags, lookup, resolve};
 use korum_protocol::id::NodeId;
-use korum_protocol::peer::piece::{PIECE_BYTES, STREAMS_MAX};
+use korum_protocol::peer::piece::{Begun, PIECE_BYTES, STREAMS_MAX};
 use korum_protocol::resp::request::{Parsed, RequestParser};
 use korum_protocol::rope::Rope;
 
@@ -18,7 +18,7 @@ use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError, Tenure}
 use super::answers::encode_batch;
 use super::waiting::Parkings;
 use super::{
-    CANCEL, FRAME_BYTES, GLANCE, GOODBYE, REPLIES, TOLD, WAITING, glance, write_or_add, write_piece,
+    CANCEL, FRAME_BYTES, GLANCE, GOODBYE, REPLIES, REQUESTS, TOLD, WAITING, glance, write_or_add, write_piece,
 };
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::glance::Glancer;
@@ -26,6 +26,7 @@ use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
+use crate::store::limit::Coming;
 use crate::store::{Garbage, Source};
 
 /// Batches that one peer may have waiting here for acknowledgements.
@@ -54,17 +55,21 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
         let mut glancer = Glancer::default();
         let parkings = Parkings::new(&node, peer_node, tenure.clone(), &replies);
         let mut effort = Effort::default();
+        let mut coming = Coming::to(&node);
         loop {
             effort.rest().await;
-            let frame = match reader.buffered() {
-                Ok(None) => tokio::select! {
+            let frame = reader.buffered().map_err(|error| error.to_string())?;
+            let writes =
+                reader.begun().filter(|begun| is_write(begun) && begun.total as u64 <= node.room_at_most());
+            coming.set(writes.map(|begun| begun.total).sum());
+            let Some(frame) = frame else {
+                let is_open = tokio::select! {
                     biased;
-                    _ = departure.wait_for(|&departs| departs) => break,
-                    frame = reader.read() => frame,
-                },
-                come => come,
+                    _ = departure.wait_for(|&departs| departs) => false,
+                    is_open = reader.fill() => is_open.map_err(|error| error.to_string())?,
+                };
+                if is_open { continue } else { break }
             };
-            let Some(frame) = frame.map_err(|error| error.to_string())? else { break };
             if tenure.is_over() {
                 return Err("the peer has opened a newer connection".into());
             }
@@ -124,7 +129,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 drop(permit);
             });
         }
-        drop(parkings);
+        drop((parkings, coming));
         let _ = permits.acquire_many(WAITING_MAX as u32).await;
         Ok::<(), String>(())
     };
@@ -141,6 +146,14 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
     if let Err(reason) = result {
         tracing::info!(peer = ?peer.node, %reason, "forward connection ended");
     }
+}
+
+/// Is it a request for which room will be made, by the name of its command? That is its third line.
+fn is_write(begun: &Begun<'_>) -> bool {
+    let request = begun.front.get(HEAD_BYTES..).filter(|_| begun.kind == REQUESTS);
+    let name = request.and_then(|request| request.split(|&byte| byte == b'\n').nth(2));
+    name.and_then(|name| lookup(name.trim_ascii_end()))
+        .is_some_and(|spec| spec.flags.contains(Flags::WRITE) && spec.flags.contains(Flags::DENYOOM))
 }
 
 /// Ends with a goodbye when nobody can reply any more.
@@ -252,4 +265,22 @@ fn run_frame(node: &Arc<Node>, batch: &mut Batch, mut body: Bytes, peer: NodeId)
         batch.set_source(Source::none());
     }
     Ok(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_will_be_kept_is_taken_for_a_write() {
+        let is_one = |kind, request: &str| {
+            let front = [&[b'\n'; HEAD_BYTES], request.as_bytes()].concat();
+            is_write(&Begun { kind, total: 1 << 20, front: &front })
+        };
+        assert!(is_one(REQUESTS, "*3\r\n$3\r\nset\r\n$1\r\nk\r\n$999999\r\nv"));
+        assert!(!is_one(TOLD, "*3\r\n$3\r\nset\r\n"));
+        for request in ["*3\r\n$4\r\nLPOS\r\n", "*3\r\n$4\r\nSREM\r\n", "*3\r\n$2\r\nNO\r\n", "*3\r\n", ""] {
+            assert!(!is_one(REQUESTS, request), "{request}");
+        }
+    }
 }

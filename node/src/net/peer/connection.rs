@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes, BytesMut};
 use korum_protocol::peer::frame::{self, FrameError, HEADER_BYTES, Header};
-use korum_protocol::peer::piece::{Assembly, PIECE};
+use korum_protocol::peer::piece::{Assembly, Begun, PIECE};
 use tokio::io::AsyncReadExt;
 
 use super::PeerError;
@@ -110,10 +110,9 @@ impl FrameReader {
         Ok(true)
     }
 
-    /// Bytes of the long frames that have begun to arrive.
-    #[must_use]
-    pub fn announced(&self) -> usize {
-        self.assembly.announced()
+    /// The long frames that have begun to arrive.
+    pub fn begun(&self) -> impl Iterator<Item = Begun<'_>> {
+        self.assembly.begun()
     }
 
     /// A frame that has already arrived, without waiting.

@@ -1,14 +1,14 @@
-//! Copies that are on their way to this node.
+//! Long values that are on their way from other nodes: copies, and writes that are forwarded.
 //!
-//! For: making room while a long value arrives, and not only behind it. Its primary has written it and this node will keep
-//! it, so it is data from its first piece on.
+//! For: making room while they arrive, and not only behind them. The sender has all of such a value and this node will
+//! keep it, so it is data from its first piece on.
 //! Not here: requests of clients, which may never be whole, and so push nothing out.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::node::Node;
 
-/// What one primary has announced, and is not in the store yet. It counts until this is dropped.
+/// What one connection has announced, and is not in the store yet. It counts until this is dropped.
 pub struct Coming<'a> {
     node: &'a Node,
     bytes: u64,

@@ -41,7 +41,7 @@ pub(super) struct Here {
     awaited: AtomicU64,
     /// The same until it has come again, or is not expected any more.
     expected: AtomicU64,
-    /// There is such a write, or a copy comes for which there is no room.
+    /// There is such a write, or a value comes for which there is no room.
     asked: Notify,
     work: Mutex<Work>,
 }
