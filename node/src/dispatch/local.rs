@@ -259,11 +259,7 @@ impl Batch {
     fn links_take_large(&self, node: &Node, id: PartitionId, caller: Caller) -> bool {
         // A forwarded write would be sent again for each attempt, and seldom come at the right moment.
         let needs_credit = caller.port != Port::Forwarded && !self.is_overdue;
-        let has_room = |link: &Link| {
-            !link.is_full(Lane::Large)
-                && (self.is_overdue || !link.is_paused())
-                && (!needs_credit || link.ask_for_credit())
-        };
+        let has_room = |link: &Link| !link.is_full(Lane::Large) && (!needs_credit || link.ask_for_credit());
         // Who finds the partition occupied is asked again in its turn.
         let mut held = node.store().lock_unless_occupied(id);
         let primary = held.as_mut().and_then(|held| held.as_primary_mut());
@@ -287,7 +283,8 @@ impl Batch {
         }
         let grows = node.live.maxmemory() > 0 && may_grow(spec.id, args);
         let bytes = args.bytes() + if grows { self.growth(node, id, spec, args, caller) } else { 0 };
-        let here = node.room(bytes);
+        let is_own_frame = caller.port == Port::Forwarded && args.bytes() >= PIECE_BYTES;
+        let here = node.room(bytes, if is_own_frame { args.bytes() } else { 0 });
         if here == Room::Enough { node.room_on_copies(id, bytes) } else { here }
     }
 

@@ -91,7 +91,7 @@ impl Batch {
                 }
             }
         }
-        if requests.is_empty() || written.is_some_and(|bytes| node.room(bytes) != Room::Enough) {
+        if requests.is_empty() || written.is_some_and(|bytes| node.room(bytes, 0) != Room::Enough) {
             return 0;
         }
         let mut row = node.store().hold(&here, written.is_some());

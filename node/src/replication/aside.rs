@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use crate::executor::Executor;
+use crate::store::limit::Coming;
 
 /// Bytes of frames that wait behind the one at hand, at which the connection is read no further: several large values of
 /// clients, and far more than the rebalancer sends before it is answered. The last frame may go beyond. The one at hand
@@ -20,7 +21,7 @@ const FRAMES_MAX: usize = 4096;
 
 /// The frames under way, each with an outcome `T`. Dropping it ends the work after the frame at hand.
 pub struct Aside<T> {
-    frames: mpsc::Sender<Bytes>,
+    frames: mpsc::Sender<(Bytes, Option<Coming>)>,
     outcomes: mpsc::Receiver<Result<T, String>>,
     /// Lengths of the frames whose outcome is not known.
     under_way: VecDeque<usize>,
@@ -36,7 +37,8 @@ impl<T: Send + 'static> Aside<T> {
         let (frames, mut waiting) = mpsc::channel(FRAMES_MAX);
         let (told, outcomes) = mpsc::channel(FRAMES_MAX);
         executor.spawn_aside(async move {
-            while let Some(frame) = waiting.recv().await {
+            while let Some((frame, coming)) = waiting.recv().await {
+                drop(coming);
                 let outcome = apply(frame).await;
                 // What follows may say that a copy is complete, which without the refused frame it is not.
                 let is_refused = outcome.is_err();
@@ -53,23 +55,18 @@ impl<T: Send + 'static> Aside<T> {
         !self.under_way.is_empty()
     }
 
-    /// Of the frames whose outcome is not known.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// An outcome has to be waited for before the next frame.
     pub fn is_full(&self) -> bool {
         let at_hand = self.under_way.front().unwrap_or(&0);
         self.bytes - at_hand >= BYTES_MAX || self.under_way.len() >= FRAMES_MAX
     }
 
-    /// Takes a frame, if it is not full.
-    pub fn take(&mut self, frame: Bytes) {
+    /// Takes a frame, if it is not full; `coming` counts for it until its turn.
+    pub fn take(&mut self, frame: Bytes, coming: Option<Coming>) {
         self.under_way.push_back(frame.len());
         self.bytes += frame.len();
         // Nobody takes it behind a refused one, whose outcome comes first.
-        let _ = self.frames.try_send(frame);
+        let _ = self.frames.try_send((frame, coming));
     }
 
     /// The outcome of the next frame. Safe to cancel.
@@ -123,7 +120,7 @@ mod tests {
         let executor = Executor::start(1).unwrap();
         let (mut aside, kept) = keeping(&executor);
         for frame in ["first", "", "behind"] {
-            aside.take(Bytes::from_static(frame.as_bytes()));
+            aside.take(Bytes::from_static(frame.as_bytes()), None);
         }
         assert_eq!(aside.applied().await, Ok(5));
         assert_eq!(aside.applied().await, Err("empty".to_owned()));
@@ -136,12 +133,12 @@ mod tests {
     async fn bytes_that_wait_fill_it_and_short_frames_hardly() {
         let executor = Executor::start(1).unwrap();
         let (mut aside, _) = keeping(&executor);
-        aside.take(vec![0; BYTES_MAX].into());
+        aside.take(vec![0; BYTES_MAX].into(), None);
         for _ in 0..1000 {
-            aside.take(Bytes::from_static(b"short"));
+            aside.take(Bytes::from_static(b"short"), None);
         }
         assert!(!aside.is_full());
-        aside.take(vec![0; BYTES_MAX].into());
+        aside.take(vec![0; BYTES_MAX].into(), None);
         assert!(aside.is_full());
         while aside.is_busy() {
             aside.applied().await.unwrap();

@@ -1,7 +1,7 @@
 //! How much of writes may be under way to a replica.
 //!
 //! For: what it has granted, against what was sent and is not acknowledged. A replica takes whatever arrives, and its word
-//! that it is full comes too late for that: so it says beforehand how much it can take.
+//! that it is full comes too late for that: so it says beforehand how much it can take. If that is nothing, large writes pause.
 //! Not here: how much that is (`store::limit`), chunks of streams (`rebalance::window`).
 
 use std::collections::VecDeque;
@@ -43,6 +43,7 @@ pub struct Credit {
 pub struct Pause {
     /// Since when it grants nothing.
     since: Option<Tick>,
+    /// That was not long ago, at its last word.
     is_on: bool,
 }
 

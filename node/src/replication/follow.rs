@@ -29,7 +29,7 @@ use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
-use crate::store::limit::Coming;
+use crate::store::limit::{Arrivals, Coming};
 use crate::store::row::AT_ONCE;
 use crate::store::{Garbage, Partition, Source, Store, near};
 
@@ -74,7 +74,7 @@ async fn follow_frames(
     let [mut signs_of_life, mut still_short] = [SIGN_OF_LIFE, STILL_SHORT].map(tokio::time::interval);
     signs_of_life.set_missed_tick_behavior(MissedTickBehavior::Delay);
     still_short.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut coming = Coming::to(node);
+    let mut arrivals = Arrivals::at(node);
     let (mut compared, mut is_due) = (Vec::new(), false);
     loop {
         // Frames that are already here are acknowledged together.
@@ -104,7 +104,10 @@ async fn follow_frames(
                         last.large = applied.told(&mut compared);
                         is_due = true;
                     }
-                    aside.take(frame.body);
+                    is_due |= arrivals.note(connection.reader.begun());
+                    let coming =
+                        (frame.body.len() > PIECE_BYTES).then(|| Coming::new(node, frame.body.len()));
+                    aside.take(frame.body, coming);
                 }
                 kind => return Err(format!("unexpected frame of kind {kind}")),
             }
@@ -113,8 +116,7 @@ async fn follow_frames(
             last.large = applied?.told(&mut compared);
             is_due = true;
         }
-        let announced: usize = connection.reader.begun().map(|begun| begun.total).sum();
-        is_due |= coming.set(announced + aside.bytes());
+        is_due |= arrivals.note(connection.reader.begun());
         if is_due {
             let compared = std::mem::take(&mut compared);
             was_short = answer(node, sender, &mut connection.writer, last, compared).await.map_err(text)?;
@@ -134,6 +136,7 @@ async fn follow_frames(
             // Shortage and credit change with what others send.
             _ = signs_of_life.tick() => aside.is_busy() || node.live.maxmemory() > 0,
             _ = still_short.tick(), if was_short => true,
+            () = arrivals.lapse(), if arrivals.count() => true,
         };
     }
 }

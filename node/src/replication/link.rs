@@ -266,13 +266,8 @@ impl Link {
     /// Has the peer room for a large write? If not, [`Self::grant`] tells when it has.
     #[must_use]
     pub fn ask_for_credit(&self) -> bool {
-        lock(&self.outbox).credit.ask()
-    }
-
-    /// Is so much resident at the peer that large writes wait? [`Self::grant`] tells when that is over.
-    #[must_use]
-    pub fn is_paused(&self) -> bool {
-        lock(&self.outbox).pause.is_on()
+        let mut outbox = lock(&self.outbox);
+        !outbox.pause.is_on() && outbox.credit.ask()
     }
 
     /// The peer grants so many bytes beyond what it has acknowledged. Short writes wait here as copies, so they get no more
@@ -284,7 +279,8 @@ impl Link {
         outbox.small_credit.renew(small, short);
         outbox.followers_credit.renew(large, short);
         self.note_pending(&outbox);
-        outbox.credit.renew(large, credit) | outbox.pause.note(credit, now) || balances() != before
+        let (has_room, has_resumed) = (outbox.credit.renew(large, credit), outbox.pause.note(credit, now));
+        has_room || has_resumed || balances() != before
     }
 
     /// The lane that a small message goes to whose partition's last one is at `sent`.

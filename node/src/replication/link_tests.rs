@@ -155,6 +155,14 @@ fn short_writes_wait_for_credit_until_enough_is_acknowledged() {
 }
 
 #[test]
+fn large_writes_wait_while_nothing_is_granted_though_none_is_under_way() {
+    let link = link();
+    link.grant(Some(0), None, Tick(1));
+    assert!(!link.ask_for_credit());
+    assert!(link.grant(Some(1), None, Tick(2)) && link.ask_for_credit());
+}
+
+#[test]
 fn short_writes_behind_a_large_one_have_a_credit_of_their_own() {
     let link = link();
     link.grant(Some(0), None, Tick(1));

@@ -34,6 +34,7 @@ pub(super) struct Outbox {
     in_large: HashMap<PartitionId, u64>,
     /// Of large writes.
     pub credit: Credit,
+    /// Of large writes too.
     pub pause: Pause,
     /// Of the frames that were taken from the small lane.
     pub small_credit: Credit,

@@ -34,7 +34,7 @@ use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
 
-pub use self::coming::Coming;
+pub use self::coming::{Arrivals, Coming};
 use self::here::Here;
 pub use self::pages::choose_pages;
 use self::peers::Peers;
@@ -75,6 +75,8 @@ const LOSS_STEP: u64 = 8;
 
 /// Above the limit by this part of it, nothing is written but by those who make room.
 const OVER_MAX: u64 = 32;
+/// For no more than this part of the limit is room made ahead: less than any limit leaves for data.
+const COMING_PART: u64 = 4;
 /// The part of the limit that primaries are asked for at once. Several may hear it, so what goes may be more.
 const ASKED_PART: u64 = 256;
 /// Or this part of what is too much, if that is more, as when the limit was lowered.
@@ -249,8 +251,8 @@ impl Node {
         if limit == 0 {
             return None;
         }
-        let bytes =
-            (self.used_memory() + self.limit.coming.load(Relaxed) + more as u64).saturating_sub(limit);
+        let coming = self.limit.coming.load(Relaxed).min(limit / COMING_PART);
+        let bytes = (self.used_memory() + coming + more as u64).saturating_sub(limit);
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 
@@ -282,13 +284,13 @@ impl Node {
     }
 
     /// Makes room for a command that brings so many bytes, if there is none: for a bounded time. To be called without
-    /// any partition's lock.
+    /// any partition's lock. So many of the bytes are `resident` already, in a buffer that is no client's.
     #[inline]
-    pub fn room(&self, bytes: usize) -> Room {
-        if self.live.maxmemory() == 0 { Room::Enough } else { self.limited_room(bytes) }
+    pub fn room(&self, bytes: usize, resident: usize) -> Room {
+        if self.live.maxmemory() == 0 { Room::Enough } else { self.limited_room(bytes, resident) }
     }
 
-    fn limited_room(&self, bytes: usize) -> Room {
+    fn limited_room(&self, bytes: usize, resident: usize) -> Room {
         let (excess, policy) = (self.excess(bytes), self.policy());
         let room = match (excess, policy) {
             (Some(excess), Some(policy)) => self.limit.here.room(self, policy, bytes, excess),
@@ -301,7 +303,7 @@ impl Node {
         if room != Room::Enough {
             return room;
         }
-        if self.limit.swell.holds_up(bytes, limit, || self.clock().now()) {
+        if self.limit.swell.holds_up(bytes, resident, limit, || self.clock().now()) {
             return Room::Later;
         }
         self.limit.here.let_in(self, policy, bytes, excess.is_some());

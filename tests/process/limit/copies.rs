@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::Cluster;
-use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::resp::{Connection, Reply, encode};
 use korum_tests::harness::wait::Ends;
 use korum_tests::harness::{alone, wait};
 
@@ -227,4 +227,62 @@ fn backlogs_leave_a_small_limit_to_the_keys_also_when_it_is_set_later() {
     });
     write(&mut client);
     assert_eq!(client.call("DBSIZE").expect("DBSIZE").integer(), Some(1_000));
+}
+
+#[test]
+fn room_is_made_for_a_long_copy_while_it_arrives() {
+    let more_mib = resident_for_a_value_through_the_other_node(0);
+    assert!(more_mib < 48, "{more_mib} MiB more for a value of 64");
+}
+
+#[test]
+fn so_it_is_for_a_long_write_that_is_forwarded() {
+    let more_mib = resident_for_a_value_through_the_other_node(1);
+    assert!(more_mib < 48, "{more_mib} MiB more for a value of 64");
+}
+
+#[test]
+fn a_long_write_that_stops_on_its_way_keeps_no_room() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(2, &["--maxmemory-policy", "allkeys-lru", "--replication", "1"]);
+    let (mut other, mut full) = (cluster.client(0), cluster.client(1));
+    let mut keys = (0..).map(|number| format!("k:{number}")).filter(|key| cluster.primary_of(key) == 1);
+    let mut value = vec![b'v'; 24 << 20];
+    value[12 << 20..][..20].copy_from_slice(b"stop stop stop stop ");
+    let request = encode(&[b"SET", keys.next().expect("a key").as_bytes(), &value]);
+    assert!(full.call("CONFIG SET maxmemory 128mb").expect("CONFIG").is_ok());
+    let mut used_after_writing = |count| {
+        for key in keys.by_ref().take(count) {
+            assert!(full.call_bytes(&[b"SET", key.as_bytes(), &value[..900_000]]).expect("SET").is_ok());
+        }
+        full.figure("used_memory") >> 20
+    };
+    used_after_writing(150);
+    cluster.network().hold_back(b"stop");
+    other.send(&request).expect("the request");
+    wait::so("room is made", || used_after_writing(0) < 112);
+    wait::so("others get that room", || used_after_writing(4) > 120);
+}
+
+/// By how many MiB the most that a full node has had resident rises, when a key with this primary gets 64 MiB.
+fn resident_for_a_value_through_the_other_node(primary: usize) -> u64 {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--maxmemory-policy", "allkeys-lru", "--replication", "2"]);
+    let keys_of = |node| {
+        let cluster = &cluster;
+        (0..).map(|number| format!("k:{number}")).filter(move |key| cluster.primary_of(key) == node)
+    };
+    let (mut other, mut full) = (cluster.client(0), cluster.client(1));
+    assert!(full.call("CONFIG SET maxmemory 256mb").expect("CONFIG").is_ok());
+    let value = vec![b'v'; 64 << 20];
+    for key in keys_of(1).skip(1).take(300) {
+        assert!(full.call_bytes(&[b"SET", key.as_bytes(), &value[..900_000]]).expect("SET").is_ok());
+    }
+    assert!(full.figure("evicted_keys") > 0);
+    let (before, key) = (full.figure("used_memory_rss_peak"), keys_of(primary).next().expect("a key"));
+    assert!(other.call_bytes(&[b"SET", key.as_bytes(), &value]).expect("SET").is_ok());
+    assert_eq!(full.call(&format!("STRLEN {key}")).expect("STRLEN").integer(), Some(64 << 20));
+    let (used, limit) = (full.figure("used_memory"), full.figure("maxmemory"));
+    assert!(used > limit / 10 * 9, "room was made twice: {used} bytes are used of {limit}");
+    full.figure("used_memory_rss_peak").saturating_sub(before) >> 20
 }

@@ -26,7 +26,7 @@ use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
-use crate::store::limit::Coming;
+use crate::store::limit::Arrivals;
 use crate::store::{Garbage, Source};
 
 /// Batches that one peer may have waiting here for acknowledgements.
@@ -55,18 +55,18 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
         let mut glancer = Glancer::default();
         let parkings = Parkings::new(&node, peer_node, tenure.clone(), &replies);
         let mut effort = Effort::default();
-        let mut coming = Coming::to(&node);
+        let mut arrivals = Arrivals::at(&node);
         loop {
             effort.rest().await;
             let frame = reader.buffered().map_err(|error| error.to_string())?;
-            let writes =
-                reader.begun().filter(|begun| is_write(begun) && begun.total as u64 <= node.room_at_most());
-            coming.set(writes.map(|begun| begun.total).sum());
+            let may_stay = |begun: &Begun<'_>| is_write(begun) && begun.total as u64 <= node.room_at_most();
+            arrivals.note(reader.begun().filter(may_stay));
             let Some(frame) = frame else {
                 let is_open = tokio::select! {
                     biased;
                     _ = departure.wait_for(|&departs| departs) => false,
                     is_open = reader.fill() => is_open.map_err(|error| error.to_string())?,
+                    () = arrivals.lapse(), if arrivals.count() => true,
                 };
                 if is_open { continue } else { break }
             };
@@ -129,7 +129,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 drop(permit);
             });
         }
-        drop((parkings, coming));
+        drop((parkings, arrivals));
         let _ = permits.acquire_many(WAITING_MAX as u32).await;
         Ok::<(), String>(())
     };

@@ -4,32 +4,38 @@
 //! keep it, so it is data from its first piece on.
 //! Not here: requests of clients, which may never be whole, and so push nothing out.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use korum_protocol::peer::piece::Begun;
+use tokio::time::{Instant, sleep_until};
 
 use crate::node::Node;
 
-/// What one connection has announced, and is not in the store yet. It counts until this is dropped.
-pub struct Coming<'a> {
-    node: &'a Node,
+/// Frames of which nothing has come for so long do not count, until more comes: their sender may be gone.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// Bytes that count against the limit until this is dropped. Where no key may go there are none: nothing could be done
+/// ahead.
+pub struct Coming {
+    node: Arc<Node>,
     bytes: u64,
 }
 
-impl<'a> Coming<'a> {
-    /// Nothing so far.
+impl Coming {
+    /// So many are on their way to the store.
     #[must_use]
-    pub fn to(node: &'a Node) -> Self {
-        Self { node, bytes: 0 }
+    pub fn new(node: &Arc<Node>, bytes: usize) -> Self {
+        let mut coming = Self { node: Arc::clone(node), bytes: 0 };
+        coming.set(bytes);
+        coming
     }
 
-    /// So many bytes are on their way now; true if room is missing for what is new of them. Where no key may go, there is
-    /// nothing to be done ahead.
-    #[inline]
-    pub fn set(&mut self, bytes: usize) -> bool {
-        let bytes = if bytes > 0 && self.node.policy().is_some() { bytes as u64 } else { 0 };
+    /// True if room is missing for what is new of them.
+    fn set(&mut self, bytes: usize) -> bool {
+        let bytes = if self.node.policy().is_some() { bytes as u64 } else { 0 };
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if bytes == before {
-            return false;
-        }
         // Modulo 2^64 a smaller one is added just as well.
         self.node.limit.coming.fetch_add(bytes.wrapping_sub(before), Relaxed);
         let is_short = bytes > before && self.node.excess(0).is_some();
@@ -40,8 +46,48 @@ impl<'a> Coming<'a> {
     }
 }
 
-impl Drop for Coming<'_> {
+impl Drop for Coming {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+/// The long frames of one connection that are not whole yet.
+pub struct Arrivals {
+    coming: Coming,
+    /// Bytes that were announced and that had come at the last note.
+    seen: (usize, usize),
+    /// When that was news.
+    heard: Instant,
+}
+
+impl Arrivals {
+    /// None so far.
+    #[must_use]
+    pub fn at(node: &Arc<Node>) -> Self {
+        Self { coming: Coming::new(node, 0), seen: (0, 0), heard: Instant::now() }
+    }
+
+    /// These are under way now; true if room is missing for one that is new.
+    #[inline]
+    pub fn note<'a>(&mut self, frames: impl Iterator<Item = Begun<'a>>) -> bool {
+        let seen = frames.fold((0, 0), |(total, come), it| (total + it.total, come + it.front.len()));
+        if seen == self.seen {
+            return false;
+        }
+        (self.seen, self.heard) = (seen, Instant::now());
+        self.coming.set(seen.0)
+    }
+
+    /// Do any count?
+    #[must_use]
+    pub fn count(&self) -> bool {
+        self.coming.bytes > 0
+    }
+
+    /// Waits until nothing more has come of them for too long; then they do not count. Safe to cancel.
+    pub async fn lapse(&mut self) {
+        sleep_until(self.heard + SILENCE_MAX).await;
+        self.coming.set(0);
     }
 }

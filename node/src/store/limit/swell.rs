@@ -71,13 +71,19 @@ impl Swell {
         }
     }
 
-    /// Has a write of so many bytes to wait?
-    pub(super) fn holds_up(&self, bytes: usize, limit: u64, now: impl FnOnce() -> Tick) -> bool {
+    /// Has a write of so many bytes to wait? So many of them are `resident` now, and will not be while it waits.
+    pub(super) fn holds_up(
+        &self,
+        bytes: usize,
+        resident: usize,
+        limit: u64,
+        now: impl FnOnce() -> Tick,
+    ) -> bool {
         let bytes = bytes as u64;
         if bytes <= SHORT_BYTES_MAX as u64 {
             return false;
         }
-        if self.fits(bytes, limit) {
+        if self.fits(bytes.saturating_sub(resident as u64), limit) {
             self.end_if_over(limit);
             return false;
         }
@@ -104,7 +110,7 @@ mod tests {
     fn long_values_wait_for_a_while_when_too_much_is_resident() {
         let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
         let long = 1 << 20;
-        let holds_up = |bytes, after| swell.holds_up(bytes, limit, || start + after);
+        let holds_up = |bytes, after| swell.holds_up(bytes, 0, limit, || start + after);
         swell.note(limit, limit, start);
         assert!(!holds_up(long, Duration::ZERO) && !swell.is_felt());
         swell.note(2 * limit, limit, start);
@@ -121,7 +127,7 @@ mod tests {
         let (swell, limit, start) = (Swell::default(), 64 << 20, Tick(1));
         let holds_up = |over_mib: u64, after| {
             swell.note(limit + (over_mib << 20), limit, start + after);
-            swell.holds_up(1 << 20, limit, || start + after)
+            swell.holds_up(1 << 20, 0, limit, || start + after)
         };
         assert!(holds_up(3, Duration::ZERO) && !holds_up(3, PATIENCE));
         assert!(!holds_up(0, 2 * PATIENCE) && !holds_up(3, 3 * PATIENCE));
@@ -130,9 +136,17 @@ mod tests {
     }
 
     #[test]
+    fn a_value_that_is_resident_needs_no_second_room() {
+        let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
+        let long = limit as usize / 4;
+        swell.note(limit, limit, start);
+        assert!(!swell.holds_up(long, long, limit, || start) && swell.holds_up(long, 0, limit, || start));
+    }
+
+    #[test]
     fn writes_that_fit_do_not_make_a_longer_one_wait_for_longer() {
         let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
-        let holds_up = |bytes, after| swell.holds_up(bytes, limit, || start + after);
+        let holds_up = |bytes, after| swell.holds_up(bytes, 0, limit, || start + after);
         let too_long = limit as usize / 2;
         for after in [Duration::ZERO, PATIENCE / 2, PATIENCE] {
             swell.note(limit, limit, start + after);

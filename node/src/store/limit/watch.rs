@@ -36,7 +36,7 @@ const HELD_PART: u64 = 8;
 /// memory.
 const TIDY_PART: u64 = 32;
 /// What is resident beside long allocations is taken to fall by this part of the limit at most, from look to look.
-const SHORT_FALL_PART: u64 = 256;
+const FALL_PART: u64 = 256;
 /// After so long far above the limit all primaries give in full, unless any key may go: well before writes are
 /// refused (`PATIENCE`).
 const STUCK: Duration = Duration::from_millis(500);
@@ -50,7 +50,7 @@ pub(super) struct Watch {
     /// What clients and links held then, bytes.
     held: u64,
     /// What is resident beside long allocations, bytes.
-    short: u64,
+    beside_long: u64,
     losses: VecDeque<u64>,
     tidy: Again,
     pages: LargePages,
@@ -84,7 +84,7 @@ impl Watch {
             growth: Growth::default(),
             hoard: Hoard::default(),
             held: 0,
-            short: 0,
+            beside_long: 0,
             losses: VecDeque::with_capacity(LOOKS),
             tidy: Again::new(now),
             pages: LargePages::default(),
@@ -144,8 +144,8 @@ impl Watch {
         }
         // It seems less while room for a long value is not filled yet.
         let seen = resident.saturating_sub(allocator::long_bytes() + allocator::kept_bytes());
-        self.short = seen.max(self.short.saturating_sub(limit / SHORT_FALL_PART));
-        (limit + limit / NEAR_PART).saturating_sub(self.short)
+        self.beside_long = seen.max(self.beside_long.min(limit).saturating_sub(limit / FALL_PART));
+        (limit + limit / NEAR_PART).saturating_sub(self.beside_long)
     }
 
     /// Finds out whose data fills the node, now and then, while it is nearly full.
