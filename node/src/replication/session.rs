@@ -136,15 +136,16 @@ async fn read_answers(node: &Arc<Node>, link: &Arc<Link>, reader: &mut FrameRead
         link.note_heard();
         let Answer { acknowledged, shortage, credit, compared } =
             Answer::decode(&frame.body, reader.version()).map_err(|error| error.to_string())?;
+        let now = node.clock().now();
         // Before whoever waits for the acknowledgement goes on: it may have made the room itself.
-        node.limit.peers.heard(link, acknowledged, shortage, node.clock().now());
+        node.limit.peers.heard(link, acknowledged, shortage, now);
         let has_compared = !compared.is_empty();
         for answer in compared {
             node.compared(link, answer);
         }
         link.acknowledge(acknowledged).map_err(|error| error.to_string())?;
         link.stopwatch.acknowledged(acknowledged.small, node.clock());
-        if link.grant(credit, node.credit(), node.clock().now()) || has_compared {
+        if link.grant(credit, node.credit(), now) || has_compared {
             node.notify_changed();
         }
     }
