@@ -7,7 +7,7 @@
 //! The length of a request is guessed by its first strings. Of those that turn out far longer, two are read on at a time.
 //! A client that sends slowly loses its turn. A line that stands still, or in which most turns are lost, is given up. In
 //! both cases requests are read beside the budget. While much has been read that way, slow clients are waited for longer,
-//! and those that have lost their turn, or got none, stand in line once more.
+//! and those that have lost their turn stand in line once more.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -35,8 +35,6 @@ const SENDING_BYTE_NANOS: u64 = 31;
 const SILENCE_MAX: Duration = Duration::from_millis(200);
 /// So much longer a client is waited for while the node is crowded: as much as the budget has been read beside it.
 const GRACE: Duration = Duration::from_secs(1);
-/// The part of the memory limit that is read beside a line that was given up, before those who gave up try it once more.
-const GIVEN_UP_PART: u64 = 16;
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -69,7 +67,7 @@ pub(super) struct Turn {
     read: u64,
     /// So many bytes beside the budget are a crowd, its own included: one long request can be as much as many.
     crowd: u64,
-    /// It may stand in line once more: it has stood there once, and not given up on an extension.
+    /// It may stand in line once more: this is its first turn, and the line got on.
     may_return: bool,
     tally: Arc<Tally>,
 }
@@ -89,11 +87,11 @@ impl Intake {
         let shares = self.wait_in(&self.shares, wanted.min(most)).await;
         Turn {
             guess: (wanted < SHARES / TURNS_MIN).then_some(bytes),
-            may_return: true,
-            crowd: limit / if shares.is_some() { LIMIT_PART } else { GIVEN_UP_PART },
+            may_return: shares.is_some(),
             shares: shares.into_iter().collect(),
             sent_by: Instant::now() + SENDING,
             read: 0,
+            crowd: limit / LIMIT_PART,
             tally: Arc::clone(&self.tally),
         }
     }
@@ -313,19 +311,6 @@ mod tests {
         assert!(!first.has_to_wait(512) && second.has_to_wait(512));
         drop((first, second));
         assert_eq!(intake.tally.beside.load(Relaxed), 0);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn those_that_gave_up_stand_in_line_once_more_when_very_much_is_read_beside_it() {
-        let intake = Intake::default();
-        let _stuck = intake.turn(2048, LIMIT).await;
-        let (mut first, mut second) = (intake.turn(512, LIMIT).await, intake.turn(512, LIMIT).await);
-        second.has_read((LIMIT / GIVEN_UP_PART) as usize);
-        assert!(!first.is_kept() && !first.has_to_wait(512));
-        second.has_read(1);
-        assert!(first.has_to_wait(512) && second.has_to_wait(512));
-        intake.renew(&mut first, 512, LIMIT).await;
-        assert!(!first.is_kept() && !first.has_to_wait(512), "it is read, though the line is still stuck");
     }
 
     #[tokio::test(start_paused = true)]
