@@ -65,7 +65,7 @@ pub(super) struct Turn {
     sent_by: Instant,
     /// Bytes that have come of the request since it first stood in line.
     read: u64,
-    /// So many bytes beside the budget are a crowd, its own included: one long request can be as much as many.
+    /// So many bytes of others beside the budget are a crowd.
     crowd: u64,
     /// It may stand in line once more: this is its first turn, and the line got on.
     may_return: bool,
@@ -152,7 +152,8 @@ impl Turn {
     }
 
     fn is_crowded(&self) -> bool {
-        self.tally.beside.load(Relaxed) > self.crowd
+        let own = if self.is_kept() { 0 } else { self.read };
+        self.tally.beside.load(Relaxed) - own > self.crowd
     }
 
     /// Has the request, which is known to have so many bytes by now, to wait for an extension, or for a second turn?
@@ -301,12 +302,12 @@ mod tests {
             turn
         };
         let mut first = pausing(100).await;
-        assert!(!first.is_kept() && first.has_to_wait(512), "one that is long is a crowd");
+        assert!(!first.is_kept() && !first.has_to_wait(512), "alone it is no crowd");
         assert!(pausing(1000).await.is_kept());
         let second = pausing(1100).await;
         assert!(!second.is_kept() && first.has_to_wait(512));
         intake.renew(&mut first, 512, LIMIT).await;
-        assert!(first.is_kept());
+        assert!(first.is_kept() && !second.has_to_wait(512));
         first.give_way();
         assert!(!first.has_to_wait(512) && second.has_to_wait(512));
         drop((first, second));
