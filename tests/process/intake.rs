@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::encode;
+use korum_tests::harness::wait::so;
 
 const FLAGS: [&str; 4] = ["--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru"];
 const VALUE_BYTES: usize = 1_000_000;
@@ -46,8 +47,8 @@ fn writers_that_pause_together_in_the_middle_of_their_values_are_all_served() {
     let cluster = Cluster::start_with(1, &FLAGS);
     let request = encode(&[b"SET", b"key", &vec![b'v'; 2 * VALUE_BYTES]]);
     let (begin, rest) = request.split_at(VALUE_BYTES);
-    // As the connections of one process do, when it is stopped.
-    let resumption = Instant::now() + Duration::from_millis(1500);
+    // As the connections of one process do, when it is stopped: for so long that the line is given up once.
+    let resumption = Instant::now() + Duration::from_millis(2500);
     thread::scope(|scope| {
         for mut client in (0..40).map(|_| cluster.client(0)) {
             client.patience(Duration::from_secs(30)).expect("a socket");
@@ -72,10 +73,17 @@ fn requests_that_stop_halfway_hold_nobody_up_for_long_and_end_later() {
     let mut quick = cluster.client(0);
     assert_eq!(quick.call("PING").expect("PING").text(), "PONG");
 
-    let began = Instant::now();
-    assert!(quick.call_bytes(&[b"SET", b"quick", &value]).expect("SET").is_ok());
-    // One after the other they would take ten seconds to give way.
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+    let mut write_within = |limit_ms| {
+        let began = Instant::now();
+        assert!(quick.call_bytes(&[b"SET", b"quick", &value]).expect("SET").is_ok());
+        assert!(began.elapsed() < Duration::from_millis(limit_ms), "{:?}", began.elapsed());
+    };
+    // While they are silent they do not stand in line, which would be given up after two seconds.
+    write_within(1800);
+    // Now they do, and one after the other they would take ten seconds to give way.
+    let (more, rest) = rest.split_at(1);
+    slow.iter_mut().for_each(|client| client.send(more).expect("a byte"));
+    write_within(5000);
 
     for client in slow.iter_mut().step_by(100) {
         client.send(rest).expect("the rest");
@@ -101,4 +109,27 @@ fn when_clients_hold_too_much_those_that_have_stopped_sending_are_closed_and_no_
         write();
     }
     assert!(writer.figure("evicted_clients") > 0);
+}
+
+#[test]
+fn a_writer_that_pauses_outlasts_those_that_stopped_before_it_though_it_holds_most() {
+    let _alone = alone();
+    let (cluster, value) = (Cluster::start_with(1, &FLAGS), vec![b'v'; 8 * VALUE_BYTES]);
+    let mut watcher = cluster.client(0);
+    let mut send_most = |bytes| {
+        let (request, mut client) = (encode(&[b"SET", b"key", &value[..bytes]]), cluster.client(0));
+        let before = watcher.figure("total_net_input_bytes");
+        client.patience(Duration::from_secs(30)).expect("a socket");
+        client.send(&request[..request.len() - 2]).expect("all but the end");
+        so("it is read", || watcher.figure("total_net_input_bytes") >= before + bytes as u64);
+        client
+    };
+    let _stalled = [2 * VALUE_BYTES; 3].map(&mut send_most);
+    let mut writer = send_most(value.len());
+    // Its turn comes when the writer has lost its own.
+    let _last = send_most(VALUE_BYTES);
+    assert!(watcher.call("CONFIG SET maxmemory-clients 12mb").expect("CONFIG SET").is_ok());
+    so("some are closed", || watcher.figure("evicted_clients") > 0);
+    writer.send(b"\r\n").expect("the end");
+    assert!(writer.reply().expect("it is not closed").is_ok());
 }

@@ -9,6 +9,7 @@
 //! at all of them once a second. A client that does not read its replies holds at most one
 //! batch of them: nothing more is read from it before they are written.
 
+mod line;
 mod relay;
 pub mod round;
 mod take;

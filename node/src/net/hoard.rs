@@ -67,8 +67,8 @@ fn allowed(limit: u64, held: u64, unexplained: u64) -> Option<u64> {
 
 /// Closes those that hold most until the others hold no more than `limit`. How many.
 ///
-/// Each that has stalled weighs as much as all of them that are left: many would leave no room for one longer request that
-/// is coming quickly.
+/// Each that has stalled weighs as much as itself and all that have stalled since: many would leave no room for one longer
+/// request that is coming quickly, and whose sender may have lost its processor for a moment.
 fn close_worst(mut clients: Vec<(u64, Arc<Client>)>, limit: u64, now: Tick) -> u64 {
     // What a client that is closed still holds is about to be free.
     clients.retain(|(_, client)| !client.is_killed());
@@ -77,10 +77,12 @@ fn close_worst(mut clients: Vec<(u64, Arc<Client>)>, limit: u64, now: Tick) -> u
         return 0;
     }
     clients.retain(|(_, client)| !client.has_flag(Flag::NoEvict));
-    clients.sort_unstable_by_key(|(bytes, _)| *bytes);
+    // Read once for each, since clients go on meanwhile.
+    clients.sort_by_cached_key(|(bytes, client)| (Reverse(client.last_used()), *bytes));
     let mut stalled = 0;
     let mut weigh = |bytes, client: &Client| {
-        if !client.is_stalled(now) {
+        // One that is too much by itself has to go anyway.
+        if bytes > limit || !client.is_stalled(now) {
             return bytes;
         }
         stalled += bytes;
@@ -150,6 +152,18 @@ mod tests {
         places[1].client.heard(now);
         assert_eq!(close(&places, 2_700_000, now), (1, vec![2]));
         assert_eq!(close(&places, 2_300_000, now), (1, vec![0, 2]));
+    }
+
+    #[test]
+    fn of_those_that_have_stalled_the_longest_silent_go_first_but_not_for_one_that_is_too_much_by_itself() {
+        for (limit, closed) in [(1_100_000, vec![0]), (900_000, vec![0, 1]), (700_000, vec![3])] {
+            let places = holding(&[100_000, 200_000, 100_000, 800_000]);
+            for (place, heard) in places.iter().zip(0..) {
+                place.client.set_rest(Rest::WithBuffers);
+                place.client.heard(Tick(heard));
+            }
+            assert_eq!(close(&places, limit, Tick(1_000_000_000)).1, closed);
+        }
     }
 
     #[test]

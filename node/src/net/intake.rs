@@ -2,19 +2,20 @@
 //!
 //! For: a node with a memory limit and many writers. If all were read at once, each would hold most of a value, and none
 //! could run. What waits for its turn stays with TCP, which slows its sender down.
-//! Not here: reading (`connection`, `large`), clients that hold too much all the same (`hoard`).
+//! Not here: reading (`connection::line`, `large`), clients that hold too much all the same (`hoard`).
 //!
 //! The length of a request is guessed by its first strings. Of those that turn out far longer, two are read on at a time.
 //! A client that sends slowly loses its turn. A line that stands still, or in which most turns are lost, is given up. In
 //! both cases requests are read beside the budget. While much has been read that way, slow clients are waited for longer,
-//! and those that have lost their turn stand in line once more.
+//! and those that have lost their turn, or got none, stand in line once more, ahead of new ones.
 
+use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// A request of more is long, bytes.
@@ -33,14 +34,20 @@ const SENDING: Duration = Duration::from_millis(50);
 const SENDING_BYTE_NANOS: u64 = 31;
 /// However much it has sent, it is not waited for any longer at a time.
 const SILENCE_MAX: Duration = Duration::from_millis(200);
-/// So much longer a client is waited for while the node is crowded: as much as the budget has been read beside it.
+/// So much longer a client is waited for while the node is crowded: as much as the budget has been read beside it. Only
+/// behind another that was lost, as when all pause together: else each that stalls would cost a quick writer so much.
 const GRACE: Duration = Duration::from_secs(1);
+/// The part of the memory limit that is read beside a line that was given up, before those who gave up try it once more:
+/// a quarter of what clients may hold by default, and within the tenth that may be resident above the limit.
+const GIVEN_UP_PART: u64 = 16;
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The line of a node.
 #[derive(Debug)]
 pub struct Intake {
+    /// Only one new request at a time waits for shares, so that those that return go ahead: they hold memory already.
+    door: Semaphore,
     shares: Arc<Semaphore>,
     /// For requests that are far longer than was guessed.
     extensions: Arc<Semaphore>,
@@ -52,6 +59,8 @@ pub struct Intake {
 struct Tally {
     /// Those that were kept to their end, less those that were lost.
     progress: AtomicI64,
+    /// The last that ended was lost.
+    is_losing: AtomicBool,
     /// Bytes that have come of requests which are read beside the budget.
     beside: AtomicU64,
 }
@@ -65,9 +74,9 @@ pub(super) struct Turn {
     sent_by: Instant,
     /// Bytes that have come of the request since it first stood in line.
     read: u64,
-    /// So many bytes of others beside the budget are a crowd.
+    /// So many bytes beside the budget are a crowd, its own included: one long request can be as much as many.
     crowd: u64,
-    /// It may stand in line once more: this is its first turn, and the line got on.
+    /// It may stand in line once more: it has stood there once, and not given up on an extension.
     may_return: bool,
     tally: Arc<Tally>,
 }
@@ -75,23 +84,37 @@ pub(super) struct Turn {
 impl Default for Intake {
     fn default() -> Self {
         let line = |permits: u64| Arc::new(Semaphore::new(permits as usize));
-        Self { shares: line(SHARES), extensions: line(TURNS_MIN), tally: Arc::default() }
+        Self {
+            door: Semaphore::new(1),
+            shares: line(SHARES),
+            extensions: line(TURNS_MIN),
+            tally: Arc::default(),
+        }
     }
 }
 
 impl Intake {
     /// Waits until a request of so many bytes may be read, under a memory limit of so many. Safe to drop.
     pub(super) async fn turn(&self, bytes: usize, limit: u64) -> Turn {
+        self.turn_behind(self.door.acquire(), bytes, limit).await
+    }
+
+    /// The same; what `entrance` gives is held until the turn begins.
+    async fn turn_behind(&self, entrance: impl Future, bytes: usize, limit: u64) -> Turn {
         let wanted = (bytes as u64).saturating_mul(LIMIT_PART * SHARES).div_ceil(limit.max(1));
         let most = if wanted > SHARES { SHARES } else { SHARES / TURNS_MIN };
-        let shares = self.wait_in(&self.shares, wanted.min(most)).await;
+        let asked = async {
+            let _entered = entrance.await;
+            Arc::clone(&self.shares).acquire_many_owned(wanted.min(most) as u32).await
+        };
+        let shares = self.wait_in_line(asked).await;
         Turn {
             guess: (wanted < SHARES / TURNS_MIN).then_some(bytes),
-            may_return: shares.is_some(),
+            may_return: true,
+            crowd: limit / if shares.is_some() { LIMIT_PART } else { GIVEN_UP_PART },
             shares: shares.into_iter().collect(),
             sent_by: Instant::now() + SENDING,
             read: 0,
-            crowd: limit / LIMIT_PART,
             tally: Arc::clone(&self.tally),
         }
     }
@@ -102,7 +125,7 @@ impl Intake {
         if turn.is_kept() {
             return self.extend(turn).await;
         }
-        let mut second = self.turn(bytes, limit).await;
+        let mut second = self.turn_behind(ready(()), bytes, limit).await;
         second.count(turn.read);
         second.may_return = false;
         *turn = second;
@@ -111,7 +134,7 @@ impl Intake {
     /// Waits until a request that has outgrown its turn may be read on, however long it is. It keeps its shares meanwhile,
     /// so that no more of its kind begin. Safe to drop.
     async fn extend(&self, turn: &mut Turn) {
-        match self.wait_in(&self.extensions, 1).await {
+        match self.wait_in_line(Arc::clone(&self.extensions).acquire_owned()).await {
             Some(extension) => turn.shares.push(extension),
             None => {
                 turn.give_way();
@@ -122,8 +145,8 @@ impl Intake {
     }
 
     /// `None`: the line does not get on.
-    async fn wait_in(&self, line: &Arc<Semaphore>, permits: u64) -> Option<OwnedSemaphorePermit> {
-        let mut asked = pin!(Arc::clone(line).acquire_many_owned(permits as u32));
+    async fn wait_in_line<T>(&self, asked: impl Future<Output = Result<T, AcquireError>>) -> Option<T> {
+        let mut asked = pin!(asked);
         loop {
             let before = self.tally.progress.load(Relaxed);
             match timeout(PATIENCE, &mut asked).await {
@@ -139,6 +162,7 @@ impl Drop for Turn {
     fn drop(&mut self) {
         if self.is_kept() {
             self.tally.progress.fetch_add(1, Relaxed);
+            self.tally.is_losing.store(false, Relaxed);
         } else {
             self.tally.beside.fetch_sub(self.read, Relaxed);
         }
@@ -147,13 +171,12 @@ impl Drop for Turn {
 
 impl Turn {
     /// It is read within the budget.
-    fn is_kept(&self) -> bool {
+    pub fn is_kept(&self) -> bool {
         !self.shares.is_empty()
     }
 
     fn is_crowded(&self) -> bool {
-        let own = if self.is_kept() { 0 } else { self.read };
-        self.tally.beside.load(Relaxed) - own > self.crowd
+        self.tally.beside.load(Relaxed) > self.crowd
     }
 
     /// Has the request, which is known to have so many bytes by now, to wait for an extension, or for a second turn?
@@ -169,6 +192,7 @@ impl Turn {
     pub fn give_way(&mut self) {
         if self.is_kept() {
             self.tally.progress.fetch_sub(1, Relaxed);
+            self.tally.is_losing.store(true, Relaxed);
             self.tally.beside.fetch_add(self.read, Relaxed);
             self.shares.clear();
         }
@@ -201,7 +225,7 @@ impl Turn {
 
     async fn overdue(&self) {
         sleep_until(self.sent_by).await;
-        if self.is_crowded() {
+        if self.is_crowded() && self.tally.is_losing.load(Relaxed) {
             sleep_until(self.sent_by + GRACE).await;
         }
     }
@@ -302,16 +326,48 @@ mod tests {
             turn
         };
         let mut first = pausing(100).await;
-        assert!(!first.is_kept() && !first.has_to_wait(512), "alone it is no crowd");
+        assert!(!first.is_kept() && first.has_to_wait(512), "one that is long is a crowd");
         assert!(pausing(1000).await.is_kept());
+        let behind_a_kept_one = pausing(100).await;
+        assert!(!behind_a_kept_one.is_kept());
         let second = pausing(1100).await;
         assert!(!second.is_kept() && first.has_to_wait(512));
         intake.renew(&mut first, 512, LIMIT).await;
-        assert!(first.is_kept() && !second.has_to_wait(512));
+        assert!(first.is_kept());
         first.give_way();
         assert!(!first.has_to_wait(512) && second.has_to_wait(512));
-        drop((first, second));
+        drop((first, second, behind_a_kept_one));
         assert_eq!(intake.tally.beside.load(Relaxed), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn those_that_gave_up_stand_in_line_once_more_when_very_much_is_read_beside_it() {
+        let intake = Intake::default();
+        let _stuck = intake.turn(2048, LIMIT).await;
+        let (mut first, mut second) = (intake.turn(512, LIMIT).await, intake.turn(512, LIMIT).await);
+        second.has_read((LIMIT / GIVEN_UP_PART) as usize);
+        assert!(!first.is_kept() && !first.has_to_wait(512));
+        second.has_read(1);
+        assert!(first.has_to_wait(512) && second.has_to_wait(512));
+        intake.renew(&mut first, 512, LIMIT).await;
+        assert!(!first.is_kept() && !first.has_to_wait(512), "it is read, though the line is still stuck");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_returns_goes_ahead_of_all_new_requests_but_the_first() {
+        let (intake, start) = (Arc::new(Intake::default()), Instant::now());
+        let mut lost = intake.turn(2048, LIMIT).await;
+        lost.give_way();
+        let _others = [(); 9].map(|()| {
+            let intake = Arc::clone(&intake);
+            tokio::spawn(async move {
+                let _turn = intake.turn(2048, LIMIT).await;
+                sleep(Duration::from_millis(10)).await;
+            })
+        });
+        sleep(Duration::from_millis(5)).await;
+        intake.renew(&mut lost, 2048, LIMIT).await;
+        assert_eq!((lost.is_kept(), start.elapsed().as_millis()), (true, 20));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,7 +1,8 @@
 //! The buffers of a connection and its socket.
 //!
 //! For: writing replies, waiting for requests, and closing on those who are silent or read nothing.
-//! Not here: what is read and written (`connection`), room for large requests (`large`), messages of channels (`pubsub`).
+//! Not here: what is read and written (`connection`), turns and room for long requests (`line`, `large`), messages of
+//! channels (`pubsub`).
 
 use std::io;
 use std::pin::pin;
@@ -16,14 +17,14 @@ use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::client::{BUFFERS_KEPT, Rest};
 use crate::net::clients::Flag;
-use crate::net::intake::{LONG_REQUEST_BYTES, Turn};
+use crate::net::intake::Turn;
 use crate::net::large::write_all;
 
 /// A buffer that has grown beyond this is given back when it is empty.
 pub(super) const KEPT_BUFFER_BYTES: usize = 64 << 10;
 
 /// What ended the wait for the client.
-enum Heard {
+pub(super) enum Heard {
     /// So many bytes, more than none.
     Bytes(usize),
     /// There is something to be read.
@@ -142,9 +143,6 @@ impl Connection {
         if self.was_overtaken() {
             return Ok(false);
         }
-        if self.needs_turn() {
-            Box::pin(self.begin_turn()).await;
-        }
         loop {
             if self.place.client.has_messages() {
                 // It may never read them.
@@ -154,7 +152,7 @@ impl Connection {
             if self.place.client.is_killed() {
                 return Ok(false);
             }
-            let heard = if self.turn.is_some() {
+            let heard = if self.turn.is_some() || self.is_in_long_request() {
                 Box::pin(self.listen_in_turn()).await?
             } else {
                 self.listen().await?
@@ -182,45 +180,6 @@ impl Connection {
         }
     }
 
-    /// Is a long request under way that has to stand in line? Who has not logged in gets no place there.
-    fn needs_turn(&self) -> bool {
-        let (known, _) = self.parser.extent();
-        known > LONG_REQUEST_BYTES
-            && self.turn.as_ref().is_none_or(|turn| turn.has_to_wait(known))
-            && self.node.live.maxmemory() > 0
-            && self.session.authenticated
-    }
-
-    /// Waits until the rest of that request may be read, or something else is to be done.
-    async fn begin_turn(&mut self) {
-        let ((_, bytes), limit) = (self.parser.extent(), self.node.live.maxmemory());
-        if self.input.len() <= 2 * LONG_REQUEST_BYTES {
-            // Hundreds may wait: none holds more than it has sent.
-            self.input = BytesMut::from(&self.input[..]);
-        }
-        self.place.client.set_buffers(self.input.len(), 0);
-        let intake = &self.node.clients.intake;
-        let wait = async {
-            match &mut self.turn {
-                Some(turn) => intake.renew(turn, bytes, limit).await,
-                None => self.turn = Some(intake.turn(bytes, limit).await),
-            }
-        };
-        tokio::select! {
-            biased;
-            () = wait => {}
-            () = self.place.client.needed() => {}
-        }
-    }
-
-    /// As [`Self::listen`], while others may wait for it.
-    async fn listen_in_turn(&mut self) -> io::Result<Heard> {
-        let mut turn = self.turn.take().expect("only who has one listens in it");
-        let heard = turn.wait_for(self.listen()).await;
-        self.turn = Some(turn);
-        heard
-    }
-
     /// It has begun to listen or to watch while its user changed, so that nobody has asked the new rules.
     fn was_overtaken(&self) -> bool {
         self.listens() && !self.session.is_up_to_date(&self.node.view_guard().users)
@@ -231,7 +190,7 @@ impl Connection {
     }
 
     /// Waits until the client has sent something, or the connection is woken.
-    async fn listen(&mut self) -> io::Result<Heard> {
+    pub(super) async fn listen(&mut self) -> io::Result<Heard> {
         let has_buffers = self.input.capacity() > 0;
         let most = if has_buffers { self.make_room().await } else { 0 };
         let client = &self.place.client;
