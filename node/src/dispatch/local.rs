@@ -26,6 +26,7 @@ use crate::node::Node;
 use crate::replication::credit::Balance;
 use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
+use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::limit::Room;
 use crate::store::partition::Role;
 use crate::store::partitions::Held;
@@ -246,24 +247,28 @@ impl Batch {
         let is_early =
             || caller.user != Epoch(0) && is_unit(spec.id) && node.view_guard().map.epoch < caller.user;
         // What it writes may be as large as what it was given.
-        let is_large = spec.flags.contains(Flags::WRITE) && args.bytes() >= PIECE_BYTES;
+        let is_long = spec.flags.contains(Flags::WRITE) && args.bytes() > SHORT_BYTES_MAX;
         self.run.is_none()
             || !self.blocked.is_empty() && self.blocked.contains(&id)
             || is_early()
             || functions::must_wait(node, spec, args)
-            || is_large && !self.links_take_large(node, id, caller)
+            || is_long && !self.links_take_long(node, id, args.bytes(), caller)
     }
 
-    /// Is there room for a large write on the way to the copies, and there?
-    #[cold]
-    fn links_take_large(&self, node: &Node, id: PartitionId, caller: Caller) -> bool {
-        // A forwarded write would be sent again for each attempt, and seldom come at the right moment.
-        let needs_credit = caller.port != Port::Forwarded && !self.is_overdue;
-        let has_room = |link: &Link| !link.is_full(Lane::Large) && (!needs_credit || link.ask_for_credit());
+    /// Is there room for a long write of so many bytes on the way to the copies, and there?
+    #[inline(never)]
+    fn links_take_long(&self, node: &Node, id: PartitionId, bytes: usize, caller: Caller) -> bool {
+        let is_large = bytes >= PIECE_BYTES;
+        // A large write that is forwarded would be sent again for each attempt, and seldom come at the right moment.
+        let goes_anyway = self.is_overdue || is_large && caller.port == Port::Forwarded;
+        let is_welcome =
+            |link: &Link| !link.is_paused(node.clock().now()) && (!is_large || link.ask_for_credit());
+        let has_room =
+            |link: &Link| !(is_large && link.is_full(Lane::Large)) && (goes_anyway || is_welcome(link));
         // Who finds the partition occupied is asked again in its turn.
-        let mut held = node.store().lock_unless_occupied(id);
-        let primary = held.as_mut().and_then(|held| held.as_primary_mut());
-        primary.is_none_or(|primary| !primary.hold_up_unless(has_room))
+        let Some(mut held) = node.store().lock_unless_occupied(id) else { return true };
+        held.spare_the_count();
+        held.as_primary_mut().is_none_or(|primary| !primary.hold_up_unless(has_room))
     }
 
     /// Whether there is room for what the command writes, which may be as much as it was given, and what strings grow by.

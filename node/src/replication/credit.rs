@@ -1,7 +1,7 @@
 //! How much of writes may be under way to a replica.
 //!
 //! For: what it has granted, against what was sent and is not acknowledged. A replica takes whatever arrives, and its word
-//! that it is full comes too late for that: so it says beforehand how much it can take. If that is nothing, large writes pause.
+//! that it is full comes too late for that: so it says beforehand how much it can take. If that is nothing, long values pause.
 //! Not here: how much that is (`store::limit`), chunks of streams (`rebalance::window`).
 
 use std::collections::VecDeque;
@@ -11,7 +11,7 @@ use crate::env::Tick;
 
 /// What may be under way however little is granted, bytes: several of the shortest large writes.
 const BYTES_MIN: u64 = 1 << 20;
-/// For so long a replica that grants nothing at all is sent no large write, as long values of its own clients wait: then
+/// For so long a replica that grants nothing at all is sent no long value, as those of its own clients wait: then
 /// it is something else that takes its memory.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
@@ -38,26 +38,26 @@ pub struct Credit {
     is_awaited: bool,
 }
 
-/// Of large writes: none is sent for a moment while too much is resident at the replica.
+/// Of long values and new copies: none is sent for a moment while too much is resident at the replica.
 #[derive(Default)]
 pub struct Pause {
     /// Since when it grants nothing.
     since: Option<Tick>,
     /// That was not long ago, at its last word.
-    is_on: bool,
+    was_on: bool,
 }
 
 impl Pause {
-    /// Do large writes wait?
-    pub fn is_on(&self) -> bool {
-        self.is_on
+    /// Do they wait? Not for longer if the replica falls silent.
+    pub fn is_on(&self, now: Tick) -> bool {
+        self.since.is_some_and(|since| now.since(since) < PAUSE_MAX)
     }
 
     /// The replica grants so many bytes. True if writes that wait may go on.
     pub fn note(&mut self, granted: Option<u64>, now: Tick) -> bool {
         self.since = (granted == Some(0)).then(|| self.since.unwrap_or(now));
-        let is_on = self.since.is_some_and(|since| now.since(since) < PAUSE_MAX);
-        std::mem::replace(&mut self.is_on, is_on) && !is_on
+        let is_on = self.is_on(now);
+        std::mem::replace(&mut self.was_on, is_on) && !is_on
     }
 }
 
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_pause_lasts_while_nothing_is_granted_but_not_for_long() {
         let mut pause = Pause::default();
-        let mut note = |granted, after| (pause.note(granted, Tick(1) + after), pause.is_on());
+        let mut note = |granted, after| (pause.note(granted, Tick(1) + after), pause.is_on(Tick(1) + after));
         assert_eq!(note(None, Duration::ZERO), (false, false));
         assert_eq!(note(Some(0), Duration::ZERO), (false, true));
         assert_eq!(note(Some(1), PAUSE_MAX / 2), (true, false));

@@ -266,8 +266,13 @@ impl Link {
     /// Has the peer room for a large write? If not, [`Self::grant`] tells when it has.
     #[must_use]
     pub fn ask_for_credit(&self) -> bool {
-        let mut outbox = lock(&self.outbox);
-        !outbox.pause.is_on() && outbox.credit.ask()
+        lock(&self.outbox).credit.ask()
+    }
+
+    /// Has the peer had too much resident since a moment ago? [`Self::grant`] tells when that is over.
+    #[must_use]
+    pub fn is_paused(&self, now: Tick) -> bool {
+        lock(&self.outbox).pause.is_on(now)
     }
 
     /// The peer grants so many bytes beyond what it has acknowledged. Short writes wait here as copies, so they get no more

@@ -155,11 +155,11 @@ fn short_writes_wait_for_credit_until_enough_is_acknowledged() {
 }
 
 #[test]
-fn large_writes_wait_while_nothing_is_granted_though_none_is_under_way() {
+fn a_pause_ends_with_the_next_grant_or_without_another_word() {
     let link = link();
     link.grant(Some(0), None, Tick(1));
-    assert!(!link.ask_for_credit());
-    assert!(link.grant(Some(1), None, Tick(2)) && link.ask_for_credit());
+    assert!(link.is_paused(Tick(1)) && !link.is_paused(Tick(1_000_000_000)));
+    assert!(link.grant(Some(1), None, Tick(2)) && !link.is_paused(Tick(2)));
 }
 
 #[test]

@@ -125,11 +125,13 @@ impl Primary {
 
     /// Does a command have to wait because the link of a required copy has no room for it? Such copies are marked.
     pub fn hold_up_unless(&mut self, has_room: impl Fn(&Link) -> bool) -> bool {
-        let mut waits = false;
-        for copy in self.copies.iter_mut().filter(|copy| copy.is_required) {
-            if copy.link().is_some_and(|link| !link.is_broken() && !has_room(link)) {
-                (copy.has_held_up, waits) = (true, true);
-            }
+        let holds_up = |copy: &PeerCopy| {
+            copy.is_required && copy.link().is_some_and(|link| !link.is_broken() && !has_room(link))
+        };
+        // Asked first, since `iter_mut` makes readers look at the copies again.
+        let waits = self.copies.iter().any(holds_up);
+        if waits {
+            self.copies.iter_mut().for_each(|copy| copy.has_held_up |= holds_up(copy));
         }
         waits
     }

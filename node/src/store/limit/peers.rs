@@ -106,6 +106,8 @@ impl Peers {
     /// been far above its limit for a while.
     pub fn room_for_copy(&self, link: &Arc<Link>, now: Tick) -> Room {
         match self.short.load().iter().find(|peer| Arc::ptr_eq(&peer.link, link) && peer.is_pressing()) {
+            // Its gaps are closed (`gather`) by the thread that would apply the chunks.
+            None if link.is_paused(now) => Room::Later,
             None => Room::Enough,
             Some(peer) if peer.pressing_for(now) > PATIENCE => Room::None(OUT_OF_MEMORY_THERE),
             Some(_) => Room::Later,
@@ -235,6 +237,17 @@ mod tests {
         peers.closed(&other);
         assert_eq!(peers.room_for_copy(&link, start), Room::Later);
         assert_eq!(says(None, start + 3 * PATIENCE), Room::Enough);
+    }
+
+    #[test]
+    fn copies_wait_for_a_moment_while_a_node_within_its_limit_has_too_much_resident() {
+        let (link, start) = (Arc::new(Link::new(NodeId(2), Incarnation(1))), Tick(1));
+        let grants = |bytes, now| {
+            link.grant(Some(bytes), None, now);
+            Peers::default().room_for_copy(&link, now)
+        };
+        assert_eq!([0, 1, 0].map(|bytes| grants(bytes, start)), [Room::Later, Room::Enough, Room::Later]);
+        assert_eq!(grants(0, start + PATIENCE), Room::Enough);
     }
 
     #[test]
