@@ -1,9 +1,9 @@
 //! Keeps a node within its memory limit.
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
-//! Not here: when resident memory is looked at (`watch`), and what waits for it (`swell`), room on this node (`here`) and on
-//! those that have copies (`peers`), values on their way (`coming`), who gives how much (`shares`), making it (`evictor`),
-//! which keys go (`evict`).
+//! Not here: when resident memory is looked at (`watch`), and what waits for it (`swell`, `ration`), room on this node
+//! (`here`) and on those that have copies (`peers`), values on their way (`coming`), who gives how much (`shares`), making it
+//! (`evictor`), which keys go (`evict`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
@@ -20,6 +20,7 @@ mod evictor;
 mod here;
 mod pages;
 mod peers;
+mod ration;
 mod shares;
 mod swell;
 mod watch;
@@ -38,9 +39,11 @@ pub use self::coming::{Arrivals, Coming};
 use self::here::Here;
 pub use self::pages::choose_pages;
 use self::peers::Peers;
+use self::ration::Ration;
 use self::shares::Shares;
 use self::swell::Swell;
 use self::watch::Watch;
+use super::allocator::SHORT_BYTES_MAX;
 use super::evict::Policy;
 use crate::admin::process;
 use crate::config::live::POLICIES;
@@ -100,6 +103,7 @@ pub struct Limit {
     /// Bytes of long values that are [on their way](Coming).
     coming: AtomicU64,
     swell: Swell,
+    ration: Ration,
     shares: ArcSwap<Shares>,
     here: Here,
     /// Nodes that have copies, and too little room for them.
@@ -154,6 +158,7 @@ impl Limit {
             peak: AtomicU64::new(0),
             coming: AtomicU64::new(0),
             swell: Swell::default(),
+            ration: Ration::new(),
             shares: ArcSwap::default(),
             here: Here::new(),
             peers: Peers::default(),
@@ -292,6 +297,9 @@ impl Node {
 
     fn limited_room(&self, bytes: usize, resident: usize) -> Room {
         let (excess, policy) = (self.excess(bytes), self.policy());
+        if bytes <= SHORT_BYTES_MAX && policy.is_some() && !self.limit.ration.take(bytes) {
+            return Room::Later;
+        }
         let room = match (excess, policy) {
             (Some(excess), Some(policy)) => self.limit.here.room(self, policy, bytes, excess),
             (Some(_), None) => Room::None(OUT_OF_MEMORY),

@@ -13,7 +13,7 @@ use crate::store::allocator::{SHORT_BYTES_MAX, long_bytes};
 /// By this part of the limit more may be resident.
 const OVER_PART: u64 = 24;
 /// Nothing waits for longer: then it is something else that takes the memory.
-const PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 /// After a wait in vain so many bytes more may be resident at least, and for so long. Under a small limit, what many
 /// connections take unseen is more than its part, and write after write would wait for that.
 const OVER_EXCUSED: u64 = 10 << 20;

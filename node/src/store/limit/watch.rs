@@ -29,6 +29,8 @@ const LOOK: Duration = Duration::from_millis(100);
 const LOOK_NEAR: Duration = Duration::from_millis(10);
 /// That near is within this part of the limit, and so much above it is too much.
 const NEAR_PART: u64 = 32;
+/// So much growth is always expected, bytes: what short writes that begin all at once add between two looks that are not near.
+const GROWTH_BYTES_MIN: u64 = 24 << 20;
 /// While clients hold more than this part of the data, nothing is to be learned of the allocator: what they take in all is
 /// known roughly, and data must not go for the rest of it.
 const HELD_PART: u64 = 8;
@@ -75,6 +77,13 @@ impl Growth {
             self.seen = Some((resident, now));
         }
     }
+
+    /// How long it is to the next look; all figures are bytes, and a limit of 0 is none.
+    fn pause(&self, resident: u64, used: u64, limit: u64) -> Duration {
+        // A full node whose gaps were just closed has less resident than it uses, and evicting makes new ones at once.
+        let expected = resident.max(used) + self.bytes.max(GROWTH_BYTES_MIN);
+        if limit > 0 && expected > limit - limit / NEAR_PART { LOOK_NEAR } else { LOOK }
+    }
 }
 
 impl Watch {
@@ -99,6 +108,9 @@ impl Watch {
         let taken =
             resident.saturating_sub(self.held) + node.limit.reserved(node.store().counted_bytes(), limit);
         node.limit.swell.note(taken, limit, now);
+        if node.limit.ration.renew(taken, limit, now) {
+            node.notify_changed();
+        }
         let near = limit / NEAR_PART;
         self.growth.note(resident, now);
         let expected = taken + self.growth.bytes / 2;
@@ -108,7 +120,7 @@ impl Watch {
             self.counted = Some(now);
             self.count(node, resident, now, is_swollen);
         }
-        if limit > 0 && resident.max(taken) + self.growth.bytes > limit - near { LOOK_NEAR } else { LOOK }
+        self.growth.pause(resident.max(taken), node.used_memory(), limit)
     }
 
     fn count(&mut self, node: &Node, resident: u64, now: Tick, is_swollen: bool) {
@@ -162,5 +174,20 @@ impl Watch {
             node.limit.shares.store(Arc::new(shares));
             self.weighed = now;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn looks_are_frequent_at_a_node_that_is_full_or_could_be_by_the_next() {
+        let pause = |figures_mib: [u64; 4]| {
+            let [resident, used, bytes, limit] = figures_mib.map(|mib| mib << 20);
+            Growth { seen: None, bytes }.pause(resident, used, limit)
+        };
+        assert_eq!([[900, 900, 0, 1000], [900, 900, 99, 0], [30, 30, 0, 64]].map(pause), [LOOK; 3]);
+        assert_eq!([[900, 999, 0, 1000], [900, 900, 99, 1000], [50, 50, 0, 64]].map(pause), [LOOK_NEAR; 3]);
     }
 }
