@@ -78,6 +78,11 @@ def steps(client, count):
     yield "COPY of them", lambda: client.call("COPY", "hash", "{hash}copy")
     yield "RENAME of them", lambda: client.call("RENAME", "hash", "{hash}renamed")
     yield "DEL of both", lambda: remove("DEL", "{hash}copy", "{hash}renamed")
+    yield "RPUSH, 1000 items of 100 B at a time", lambda: fill("RPUSH", "list", lambda _: [VALUE[:100]])
+    yield "DEL of that list", lambda: remove("DEL", "list")
+    yield "XADD of such items, pipelines of 1000", lambda: [client.pipeline([["XADD", "log", "*", "field", VALUE[:100]]] * AT_ONCE)
+                                                            for _ in range(0, count, AT_ONCE)]
+    yield "DEL of that stream", lambda: remove("DEL", "log")
     yield "ZADD, 1000 members at a time", lambda: fill("ZADD", "sorted", lambda number: (number * 7919 % count, f"member:{number}"))
     yield "ZRANGE of them", lambda: client.call("ZRANGE", "sorted", 0, -1)
     yield "the same in a transaction", lambda: transaction(["ZRANGE", "sorted", 0, -1])

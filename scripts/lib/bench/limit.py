@@ -14,7 +14,7 @@ from bench.report import Report
 from bench.servers import fields_of
 
 CASES = ("alone", "three", "copies", "join", "drain")
-SIZES = ("100", "50000..200000", "1000", "1000000")
+SIZES = ("100", "50000..200000", "100", "3000..7000", "20", "1000000")
 SLOTS = 16384
 KEY_BYTES = 40  # with what a node needs for it
 ROW_BYTES = 16 << 10  # under way on a connection, unless a value is longer
@@ -24,6 +24,7 @@ def add_arguments(parser):
     parser.add_argument("--limit", type=int, default=256, help="maxmemory of a node, MiB")
     parser.add_argument("--sizes", nargs="+", default=SIZES, help="bytes of values, N or N..M, in this order")
     parser.add_argument("--times", type=float, default=1.5, help="so many times what fits is written of each size")
+    parser.add_argument("--rounds", type=int, default=1, help="medians are shown, the worst of resident memory, and all errors")
     parser.add_argument("--connections", type=int, default=6)
     parser.add_argument("--workers", type=int, default=1, help="threads of each Korum node that serve")
     parser.add_argument("--consistency", choices=("strong", "async"), default="strong")
@@ -32,9 +33,16 @@ def add_arguments(parser):
 
 def run(bench, options):
     report = Report(options.json, bench.versions())
-    rows = [row for case in options.cases for row in measure(bench, options, report, case)]
+    rounds = [[row for case in options.cases for row in measure(bench, options, report, case)] for _ in range(options.rounds)]
     report.table(f"under a limit of {options.limit} MiB, allkeys-lru, {options.connections} connections",
-                 ["", "resident % at most", "used % so far", "data % in the end", "least share %", "MiB/s", "longest ms", "errors"], rows)
+                 ["", "resident % at most", "in the middle", "used % so far", "data % in the end", "least share %", "MiB/s",
+                  "longest ms", "errors"], [summary(rows) for rows in zip(*rounds)])
+
+
+def summary(rows):
+    """One row for those of all rounds."""
+    names, *figures, errors = zip(*rows)
+    return [names[0], max(figures[0]), *(None if None in column else statistics.median(column) for column in figures), sum(errors)]
 
 
 def measure(bench, options, report, case):
