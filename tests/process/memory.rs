@@ -108,6 +108,33 @@ fn a_far_offset_for_which_there_is_no_room_is_refused_and_costs_no_key() {
 }
 
 #[test]
+fn short_requests_that_write_much_keep_to_the_limit() {
+    const LIMIT: u64 = 96 << 20;
+    let _alone = alone();
+    let cluster =
+        Cluster::start_with(1, &["--maxmemory", &LIMIT.to_string(), "--maxmemory-policy", "allkeys-lru"]);
+    let (mut client, mut keys) = (cluster.client(0), 0);
+    // Short values take longest to go.
+    while client.figure("evicted_keys") == 0 {
+        repeat(&mut client, &[&format!("SET # {}", "v".repeat(100))], keys..keys + 10_000);
+        keys += 10_000;
+    }
+    std::thread::scope(|scope| {
+        for first in (0..3_000).step_by(100) {
+            let mut writer = cluster.client(0);
+            writer.patience(Duration::from_secs(30)).expect("a socket");
+            scope.spawn(move || {
+                (first..first + 100)
+                    .step_by(4)
+                    .for_each(|at| repeat(&mut writer, &["SETRANGE long:# 50000 v"], at..at + 4))
+            });
+        }
+    });
+    let used = client.figure("used_memory_peak");
+    assert!(used < LIMIT / 100 * 110, "{used} bytes were used with a limit of {LIMIT}");
+}
+
+#[test]
 fn subscriptions_and_keys_that_are_waited_for_count_as_their_clients_memory() {
     let cluster = Cluster::start_with(1, &["--maxmemory-clients", "4mb"]);
     let names: String = (0..50_000).map(|name| format!(" {{q}}{name}")).collect();

@@ -42,6 +42,8 @@ struct Visit<'a> {
     args: &'a Args<'a>,
     caller: Caller,
     into: Into,
+    /// [What it is known to bring](Batch::known_bytes).
+    known: Option<usize>,
     may_take_long: bool,
 }
 
@@ -77,7 +79,8 @@ impl Batch {
             self.block(id);
             return false;
         }
-        match self.room_for(node, id, spec, args, caller) {
+        let known = self.known_bytes(node, id, spec, args, caller);
+        match known.map_or(Room::Enough, |known| room_for(node, id, spec, args, caller, known)) {
             Room::Enough => self.means.is_full = false,
             Room::Later => {
                 self.block(id);
@@ -97,11 +100,12 @@ impl Batch {
         if is_unit(spec.id) {
             self.means.growth_max = node.room_at_most();
         }
-        let visit = Visit { command, id, spec, args, caller, into, may_take_long: self.turn.is_some() };
+        let visit =
+            Visit { command, id, spec, args, caller, into, known, may_take_long: self.turn.is_some() };
         let has_run = if let Some(turn) = self.turn.take() {
-            node.store().hold_for_long(turn, |held| self.execute_held(node, held, &visit))
+            node.store().hold_for_long(turn, |held| self.execute_weighed(node, held, &visit))
         } else if let Some(mut held) = node.store().lock_unless_occupied(id) {
-            self.execute_held(node, &mut held, &visit)
+            self.execute_weighed(node, &mut held, &visit)
         } else {
             self.wanted.get_or_insert(Wanted { partition: id, lengthy: None });
             false
@@ -120,9 +124,25 @@ impl Batch {
         true
     }
 
+    /// As [`Self::execute_held`]; under a memory limit it notes what the command has brought.
+    #[inline]
+    fn execute_weighed(&mut self, node: &Node, held: &mut Held<'_>, visit: &Visit<'_>) -> bool {
+        let limit = node.live.maxmemory();
+        let foreseen = visit.known.filter(|_| limit > 0).map(|known| held.keyspace.memory_bytes() + known);
+        let has_run = self.execute_held(node, held, visit);
+        if has_run && let Some(foreseen) = foreseen {
+            node.limit.surplus.note(
+                visit.spec.id,
+                held.keyspace.memory_bytes().saturating_sub(foreseen),
+                limit,
+            );
+        }
+        has_run
+    }
+
     /// What is done under the lock.
     fn execute_held(&mut self, node: &Node, guard: &mut Held<'_>, visit: &Visit<'_>) -> bool {
-        let &Visit { command, id, spec, args, caller, into, may_take_long } = visit;
+        let &Visit { command, id, spec, args, caller, into, may_take_long, .. } = visit;
         let is_write = spec.flags.contains(Flags::WRITE);
         if self.is_given_up() {
             return false;
@@ -271,26 +291,23 @@ impl Batch {
         held.as_primary_mut().is_none_or(|primary| !primary.hold_up_unless(has_room))
     }
 
-    /// Whether there is room for what the command writes, which may be as much as it was given, and what strings grow by.
+    /// What the command may write, bytes: as much as it was given, and what strings grow by. `None` if it needs no room.
     #[inline]
-    fn room_for(
+    fn known_bytes(
         &self,
         node: &Node,
         id: PartitionId,
         spec: &CommandSpec,
         args: &Args<'_>,
         caller: Caller,
-    ) -> Room {
+    ) -> Option<usize> {
         let may_need =
             spec.flags.contains(Flags::WRITE) && (spec.flags.contains(Flags::DENYOOM) || is_unit(spec.id));
         if !may_need {
-            return Room::Enough;
+            return None;
         }
         let grows = node.live.maxmemory() > 0 && may_grow(spec.id, args);
-        let bytes = args.bytes() + if grows { self.growth(node, id, spec, args, caller) } else { 0 };
-        let is_own_frame = caller.port == Port::Forwarded && args.bytes() >= PIECE_BYTES;
-        let here = node.room(bytes, if is_own_frame { args.bytes() } else { 0 });
-        if here == Room::Enough { node.room_on_copies(id, bytes) } else { here }
+        Some(args.bytes() + if grows { self.growth(node, id, spec, args, caller) } else { 0 })
     }
 
     fn growth(
@@ -315,4 +332,20 @@ impl Batch {
             self.blocked.push(id);
         }
     }
+}
+
+/// Whether there is room for a command that is `known` to bring so many bytes, here and at the copies.
+#[inline]
+fn room_for(
+    node: &Node,
+    id: PartitionId,
+    spec: &CommandSpec,
+    args: &Args<'_>,
+    caller: Caller,
+    known: usize,
+) -> Room {
+    let bytes = known + node.surplus_of(spec.id);
+    let is_own_frame = caller.port == Port::Forwarded && args.bytes() >= PIECE_BYTES;
+    let here = node.room(bytes, if is_own_frame { args.bytes() } else { 0 });
+    if here == Room::Enough { node.room_on_copies(id, bytes) } else { here }
 }

@@ -3,7 +3,7 @@
 //! For: how much memory is used, and whether there is room for a command that writes.
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`swell`, `ration`), room on this node
 //! (`here`) and on those that have copies (`peers`), values on their way (`coming`), who gives how much (`shares`), making it
-//! (`evictor`), which keys go (`evict`).
+//! (`evictor`), which keys go (`evict`), writes that bring more than they tell (`surplus`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
@@ -22,6 +22,7 @@ mod pages;
 mod peers;
 mod ration;
 mod shares;
+mod surplus;
 mod swell;
 mod watch;
 
@@ -31,6 +32,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use korum_protocol::command::CommandId;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
@@ -41,6 +43,7 @@ pub use self::pages::choose_pages;
 use self::peers::Peers;
 use self::ration::Ration;
 use self::shares::Shares;
+use self::surplus::Surplus;
 use self::swell::Swell;
 use self::watch::Watch;
 use super::allocator::SHORT_BYTES_MAX;
@@ -108,6 +111,8 @@ pub struct Limit {
     here: Here,
     /// Nodes that have copies, and too little room for them.
     pub peers: Peers,
+    /// What commands write beyond their requests.
+    pub surplus: Surplus,
 }
 
 /// Whether there is room for what a command writes.
@@ -162,6 +167,7 @@ impl Limit {
             shares: ArcSwap::default(),
             here: Here::new(),
             peers: Peers::default(),
+            surplus: Surplus::new(),
         }
     }
 
@@ -286,6 +292,14 @@ impl Node {
         let limit = Some(self.live.maxmemory()).filter(|&limit| limit > 0)?;
         let primaries = self.view_guard().map.nodes.len().saturating_sub(1).max(1);
         Some(self.limit.swell.spare(limit) / primaries as u64)
+    }
+
+    /// Bytes that such a command is taken to bring beyond what is known of it. Where no key may go there are none: it
+    /// would be refused for a guess.
+    #[must_use]
+    pub fn surplus_of(&self, id: CommandId) -> usize {
+        let bytes = self.limit.surplus.expected(id, self.live.maxmemory());
+        if bytes > 0 && self.policy().is_some() { bytes } else { 0 }
     }
 
     /// Makes room for a command that brings so many bytes, if there is none: for a bounded time. To be called without
