@@ -47,19 +47,21 @@ fn writers_that_pause_together_in_the_middle_of_their_values_are_all_served() {
     let cluster = Cluster::start_with(1, &FLAGS);
     let request = encode(&[b"SET", b"key", &vec![b'v'; 2 * VALUE_BYTES]]);
     let (begin, rest) = request.split_at(VALUE_BYTES);
-    // As the connections of one process do, when it is stopped: for so long that the line is given up once.
-    let resumption = Instant::now() + Duration::from_millis(2500);
-    thread::scope(|scope| {
-        for mut client in (0..40).map(|_| cluster.client(0)) {
-            client.patience(Duration::from_secs(30)).expect("a socket");
-            scope.spawn(move || {
-                client.send(begin).expect("the begin");
-                thread::sleep(resumption.saturating_duration_since(Instant::now()));
-                client.send(rest).expect("nobody is closed");
-                assert!(client.reply().expect("nobody is closed").is_ok());
-            });
-        }
-    });
+    // As the connections of one process do, when it is stopped. The longer pause outlasts the patience of the line.
+    for pause_ms in [1500, 2500] {
+        let resumption = Instant::now() + Duration::from_millis(pause_ms);
+        thread::scope(|scope| {
+            for mut client in (0..40).map(|_| cluster.client(0)) {
+                client.patience(Duration::from_secs(30)).expect("a socket");
+                scope.spawn(move || {
+                    client.send(begin).expect("the begin");
+                    thread::sleep(resumption.saturating_duration_since(Instant::now()));
+                    client.send(rest).expect("nobody is closed");
+                    assert!(client.reply().expect("nobody is closed").is_ok());
+                });
+            }
+        });
+    }
 }
 
 #[test]
