@@ -1,8 +1,8 @@
 //! The threads of a node.
 //!
 //! For: one runtime a worker thread, for connections and data, and one aside, on a thread that gives way to all others:
-//! copying partitions, and large values on replicas, for which few clients wait. The main thread accepts; heartbeats and
-//! Raft have threads of their own (`cluster`), so that load never delays them.
+//! copying partitions, and large values on replicas, for which few clients wait. The main thread accepts, adopts maps and
+//! keeps the memory limit; heartbeats and Raft have threads of their own (`cluster`), so that load never delays them.
 //! Not here: what runs on them.
 
 use std::cell::Cell;
@@ -256,8 +256,9 @@ impl Executor {
         Arc::clone(&self.interpreters).acquire_owned().await.ok()
     }
 
-    /// Has every thread do something, each when its turn comes.
+    /// Does something on this thread, and has the workers and the one aside do it when their turn comes.
     pub fn on_each(&self, work: fn()) {
+        work();
         for worker in self.workers.iter().chain([&self.aside]) {
             worker.spawn(async move { work() });
         }

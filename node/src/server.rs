@@ -176,8 +176,9 @@ async fn live(
     tasks.spawn(serve_peers(Arc::clone(&node), waiting));
     // Not on a worker, where a slow script would hold it up, and with it whoever waits for room elsewhere.
     tasks.spawn(limit::run(Arc::clone(&node)));
+    // In turns with that: evicting makes the gaps that this closes, and must not outrun it on a busy machine.
+    tasks.spawn(gather::run(Arc::clone(&node)));
     executor.spawn_aside(execute::run(Arc::clone(&node)));
-    executor.spawn_aside(gather::run(Arc::clone(&node)));
     executor.spawn_on_each(|worker| round::run(Arc::clone(&node), worker));
     executor.spawn(expire::run(Arc::clone(&node)));
     executor.spawn_aside(tend::run(Arc::clone(&node)));

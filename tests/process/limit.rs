@@ -1,6 +1,6 @@
 //! The memory limit: what goes and what stays, what is refused, and that memory keeps to it.
 //!
-//! Next: `copies`, where several nodes have a say.
+//! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -10,6 +10,7 @@ use korum_tests::harness::cluster::{Cluster, resident_bytes};
 use korum_tests::harness::resp::{Connection, Reply};
 use korum_tests::harness::{alone, wait};
 
+mod brim;
 mod copies;
 
 const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";

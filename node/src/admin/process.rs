@@ -44,7 +44,10 @@ pub fn resident_bytes() -> u64 {
     if cfg!(feature = "sim") {
         return 0;
     }
-    kilobytes(&fs::read_to_string("/proc/self/status").unwrap_or_default(), "VmRSS:")
+    // A few microseconds: `status` has the same figure, among fifty others.
+    let pages = fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let resident = pages.split(' ').nth(1).and_then(|number| number.parse::<u64>().ok());
+    resident.unwrap_or(0) * rustix::param::page_size() as u64
 }
 
 /// The number behind a name, in bytes; the kernel writes `kB` and means 1024.

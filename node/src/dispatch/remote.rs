@@ -92,6 +92,12 @@ impl Batch {
         frames.into_iter().map(send).collect()
     }
 
+    /// Is a task for another node?
+    #[must_use]
+    pub fn asks_others(&self, node: &Node, view: &View) -> bool {
+        self.tasks.iter().any(|task| view.row(task.partition).primary != Some(node.id()))
+    }
+
     /// Bytes of a task's request, or a few more.
     fn request_bytes(&self, at: usize) -> usize {
         let task = &self.tasks[at];

@@ -58,6 +58,8 @@ pub enum Flag {
     Unsure = 2048,
     /// What is being written to it are messages of others, no replies.
     Told = 4096,
+    /// Its request is a large write that is read as there is room.
+    Inflow = 8192,
 }
 
 const FLAG_LETTERS: [(Flag, char); 10] = [
@@ -255,6 +257,11 @@ impl Client {
     /// Memory for its requests, replies, messages, transaction and subscriptions, bytes. Others may share the messages.
     pub fn memory(&self) -> u64 {
         self.held().sum()
+    }
+
+    /// Of that, a large write that is read as there is room, bytes.
+    pub(super) fn write_bytes(&self) -> u64 {
+        if self.has_flag(Flag::Inflow) { self.query_bytes.load(Relaxed) } else { 0 }
     }
 
     /// Tells how many commands it has queued since `MULTI`, how many keys it watches, and what these take.

@@ -30,6 +30,7 @@ use self::relay::Luck;
 use self::round::Seat;
 use super::ahead::Ahead;
 use super::clients::{Flag, Place, Unblock};
+use super::inflow::Inflow;
 use super::intake::Turn;
 use super::measure::{Measure, note_late};
 use super::session::{PortKind, Session};
@@ -73,6 +74,8 @@ pub struct Connection {
     pub(super) input: BytesMut,
     /// Of the long request with which the input begins, under a memory limit.
     pub(super) turn: Option<Turn>,
+    /// The same, if that request is a large write.
+    pub(super) inflow: Option<Inflow>,
     ahead: Ahead,
     pub(super) output: Rope,
     pub(super) batch: Box<Batch>,
@@ -150,6 +153,7 @@ impl Connection {
             parser: RequestParser::new(limits),
             input: BytesMut::new(),
             turn: None,
+            inflow: None,
             ahead: Ahead::default(),
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
@@ -202,14 +206,14 @@ impl Connection {
         self.input.advance(consumed);
         if consumed > 0 {
             self.leave_buffer(consumed);
-            self.turn = None;
+            self.end_turn();
         }
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
                 let request = self.take_request(length);
                 // It may wait for any time.
-                self.turn = None;
+                self.end_turn();
                 Box::pin(self.run_alone(spec, request.buffer())).await;
                 used += length;
             }
@@ -218,10 +222,10 @@ impl Connection {
                 self.write().await?;
                 let request = self.take_request(length);
                 Box::pin(self.run_large(spec, request)).await;
-                self.turn = None;
+                self.end_turn();
                 used += length;
             }
-            After::Paused | After::Close => self.turn = None,
+            After::Paused | After::Close => self.end_turn(),
             After::Continue => {}
         }
         if used > consumed {

@@ -1,7 +1,8 @@
 //! Memory that clients hold: requests that are not whole yet, replies and messages that they do not read.
 //!
 //! For: telling it apart from what data takes, so that slow clients push no data out; closing some when all hold too much.
-//! Not here: the limit of a single client (`connection`, `outbox`), the memory limit of data (`store::limit`).
+//! Not here: the limit of a single client (`connection`, `outbox`), the memory limit of data (`store::limit`), room for
+//! large writes (`inflow`).
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ const LOOK_EACH: u32 = 10;
 #[derive(Default)]
 pub struct Hoard {
     held: u64,
+    /// Of that, large writes that keep to the brim.
+    writes: u64,
     looks: u32,
 }
 
@@ -40,6 +43,7 @@ impl Hoard {
                 }
             });
             self.held = clients.iter().map(|(bytes, _)| bytes).sum();
+            self.writes = clients.iter().map(|(_, client)| client.write_bytes()).sum();
             let closed = allowed(limit, self.held, unexplained)
                 .map_or(0, |allowed| close_worst(clients, allowed, node.clock().now()));
             if closed > 0 {
@@ -53,6 +57,11 @@ impl Hoard {
             }
         }
         self.held.min(unexplained)
+    }
+
+    /// What they held at the last look beside large writes that keep to the brim, bytes.
+    pub fn beside_writes(&self) -> u64 {
+        self.held.saturating_sub(self.writes)
     }
 }
 

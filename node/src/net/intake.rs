@@ -15,13 +15,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use korum_protocol::limits::REQUEST_BYTES_MAX;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// A request of more is long, bytes.
 pub(super) const LONG_REQUEST_BYTES: usize = 64 << 10;
 /// The part of the memory limit that requests may take whose turn it is.
-const LIMIT_PART: u64 = 64;
+pub(super) const LIMIT_PART: u64 = 64;
 /// That budget is handed out in so many equal shares, so that it follows a limit that changes.
 const SHARES: u64 = 1 << 16;
 /// So many requests have their turn at once, unless one is longer than the budget: that one is read alone.
@@ -42,6 +43,8 @@ const GRACE: Duration = Duration::from_secs(1);
 const GIVEN_UP_PART: u64 = 16;
 /// In so long a time the line has to get on: more than a failover or a wait for room holds a write up.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// A request waits so much longer for each MiB of it: about as long as short entries take to make that room for one before it.
+const PATIENCE_MIB: Duration = Duration::from_millis(100);
 
 /// The line of a node.
 #[derive(Debug)]
@@ -57,7 +60,7 @@ pub struct Intake {
 /// What has become of turns.
 #[derive(Debug, Default)]
 struct Tally {
-    /// Those that were kept to their end, less those that were lost.
+    /// Those that were kept to their end, and their waits for room that ended, less those that were lost.
     progress: AtomicI64,
     /// The last that ended was lost.
     is_losing: AtomicBool,
@@ -107,7 +110,7 @@ impl Intake {
             let _entered = entrance.await;
             Arc::clone(&self.shares).acquire_many_owned(wanted.min(most) as u32).await
         };
-        let shares = self.wait_in_line(asked).await;
+        let shares = self.wait_in_line(asked, bytes).await;
         Turn {
             guess: (wanted < SHARES / TURNS_MIN).then_some(bytes),
             may_return: true,
@@ -123,7 +126,7 @@ impl Intake {
     /// [`Self::turn`]. Safe to drop.
     pub(super) async fn renew(&self, turn: &mut Turn, bytes: usize, limit: u64) {
         if turn.is_kept() {
-            return self.extend(turn).await;
+            return self.extend(turn, bytes).await;
         }
         let mut second = self.turn_behind(ready(()), bytes, limit).await;
         second.count(turn.read);
@@ -133,8 +136,8 @@ impl Intake {
 
     /// Waits until a request that has outgrown its turn may be read on, however long it is. It keeps its shares meanwhile,
     /// so that no more of its kind begin. Safe to drop.
-    async fn extend(&self, turn: &mut Turn) {
-        match self.wait_in_line(Arc::clone(&self.extensions).acquire_owned()).await {
+    async fn extend(&self, turn: &mut Turn, bytes: usize) {
+        match self.wait_in_line(Arc::clone(&self.extensions).acquire_owned(), bytes).await {
             Some(extension) => turn.shares.push(extension),
             None => {
                 turn.give_way();
@@ -144,12 +147,17 @@ impl Intake {
         (turn.guess, turn.sent_by) = (None, Instant::now() + SENDING);
     }
 
-    /// `None`: the line does not get on.
-    async fn wait_in_line<T>(&self, asked: impl Future<Output = Result<T, AcquireError>>) -> Option<T> {
-        let mut asked = pin!(asked);
+    /// With a request of so many bytes. `None`: the line does not get on.
+    async fn wait_in_line<T>(
+        &self,
+        asked: impl Future<Output = Result<T, AcquireError>>,
+        bytes: usize,
+    ) -> Option<T> {
+        let (mut asked, patience) =
+            (pin!(asked), PATIENCE + PATIENCE_MIB * (bytes.min(REQUEST_BYTES_MAX) >> 20) as u32);
         loop {
             let before = self.tally.progress.load(Relaxed);
-            match timeout(PATIENCE, &mut asked).await {
+            match timeout(patience, &mut asked).await {
                 Ok(given) => return given.ok(),
                 Err(_) if self.tally.progress.load(Relaxed) <= before => return None,
                 Err(_) => {}
@@ -203,6 +211,12 @@ impl Turn {
         if !self.is_kept() {
             self.tally.beside.fetch_add(bytes, Relaxed);
         }
+    }
+
+    /// It has waited for room, and is read on: its client has the time of one that begins, and the line has got on.
+    pub fn has_waited(&mut self) {
+        self.tally.progress.fetch_add(self.is_kept().into(), Relaxed);
+        self.sent_by = self.sent_by.max(Instant::now() + SENDING);
     }
 
     /// So many more bytes have come.
@@ -294,7 +308,7 @@ mod tests {
             tokio::spawn(async move {
                 let mut turn = intake.turn(256, LIMIT).await;
                 let began = start.elapsed().as_millis();
-                intake.extend(&mut turn).await;
+                intake.extend(&mut turn, 1024).await;
                 assert!(!turn.has_to_wait(usize::MAX));
                 sleep(Duration::from_millis(10)).await;
                 (began, start.elapsed().as_millis())
@@ -373,5 +387,22 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn nor_do_commands_that_are_stuck() {
         assert_eq!(begins([(512, 10); 5], 60_000).await, [0, 0, 2000, 2000, 2000]);
+        assert_eq!(begins([(30 << 20, 10); 2], 60_000).await, [0, 5000]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_line_gets_on_while_room_is_made_for_the_request_at_its_head() {
+        let intake = Intake::default();
+        let mut first = intake.turn(2048, LIMIT).await;
+        let read = async move {
+            for _ in 0..9 {
+                sleep(PATIENCE / 3).await;
+                first.has_waited();
+                first.wait_for(sleep(SENDING / 2)).await;
+            }
+            first.is_kept()
+        };
+        let (is_kept, second) = tokio::join!(read, intake.turn(2048, LIMIT));
+        assert!(is_kept && second.is_kept());
     }
 }

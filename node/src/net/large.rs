@@ -114,10 +114,16 @@ impl Connection {
         self.batch.begin(&self.node);
         self.batch.set_source(source);
         let caller = self.session.caller(self.node.config().cluster.consistency);
+        // A write that runs here makes room for itself; one for another node stays a buffer until it is answered.
+        let mut inflow = self.inflow.take_if(|_| is_whole);
+        inflow.iter_mut().for_each(|inflow| inflow.note(0, None));
         if self.session.transaction.queues(spec) {
             self.queue(&view, spec, 0..request.len(), args, caller);
         } else {
             self.run_command(&view, spec, 0..request.len(), args, caller, None);
+        }
+        if let Some(inflow) = inflow.as_mut().filter(|_| self.batch.asks_others(&self.node, &view)) {
+            inflow.note(request.len(), self.turn.as_ref());
         }
         let done_at = self.node.clock().now();
         if is_whole {

@@ -18,7 +18,7 @@ use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::PartitionId;
 
 use super::history::History;
-use super::link::{Link, Place};
+use super::link::{Lane, Link, Place};
 use super::message::{Body, Message, Standing};
 use crate::env::mistake::{Mistake, makes};
 use crate::store::HashPosition;
@@ -199,6 +199,12 @@ impl PeerCopy {
     pub fn is_unsent(&self) -> bool {
         self.is_new
             && matches!(self.stage, Stage::Streaming { next, parts: None, .. } if next == HashPosition::START)
+    }
+
+    /// Would its next effect wait behind a frame that is held back until its node has room?
+    #[must_use]
+    pub fn is_behind_brim(&self) -> bool {
+        matches!(&self.stage, Stage::Live { link, sent, .. } if link.is_at_brim() && link.lane_after(*sent) == Lane::Large)
     }
 
     /// Takes a fresh connection: asks how far the copy has come, beside this one's `history`.

@@ -29,7 +29,7 @@ use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
-use crate::store::limit::{Arrivals, Coming};
+use crate::store::limit::{Arrivals, BRIM_LOOK, Coming, Inlet};
 use crate::store::row::AT_ONCE;
 use crate::store::{Garbage, Partition, Source, Store, near};
 
@@ -70,11 +70,11 @@ async fn follow_frames(
         async move { apply_frame(&node, sender, &tenure, body, true).await }
     });
     let mut last = Acknowledged::default();
-    let mut was_short = false;
+    let (mut was_short, mut were_held) = (false, false);
     let [mut signs_of_life, mut still_short] = [SIGN_OF_LIFE, STILL_SHORT].map(tokio::time::interval);
     signs_of_life.set_missed_tick_behavior(MissedTickBehavior::Delay);
     still_short.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut arrivals = Arrivals::at(node);
+    let mut arrivals = Arrivals::at(node, Inlet::Copy);
     let (mut compared, mut is_due) = (Vec::new(), false);
     loop {
         // Frames that are already here are acknowledged together.
@@ -117,6 +117,9 @@ async fn follow_frames(
             is_due = true;
         }
         is_due |= arrivals.note(connection.reader.begun());
+        // The primary is told, and this end reads on: what is evicted for this node comes the same way.
+        let are_held = arrivals.are_held();
+        is_due |= are_held != std::mem::replace(&mut were_held, are_held);
         if is_due {
             let compared = std::mem::take(&mut compared);
             was_short = answer(node, sender, &mut connection.writer, last, compared).await.map_err(text)?;
@@ -136,6 +139,7 @@ async fn follow_frames(
             // Shortage and credit change with what others send.
             _ = signs_of_life.tick() => aside.is_busy() || node.live.maxmemory() > 0,
             _ = still_short.tick(), if was_short => true,
+            () = async { tokio::time::sleep(BRIM_LOOK).await }, if are_held => false,
             () = arrivals.lapse(), if arrivals.count() => true,
         };
     }
@@ -149,9 +153,10 @@ async fn answer(
     acknowledged: Acknowledged,
     compared: Vec<Compared>,
 ) -> Result<bool, PeerError> {
-    let answer = Answer { acknowledged, shortage: node.shortage(sender), credit: node.credit(), compared };
+    let (shortage, credit, is_at_brim) = (node.shortage(sender), node.credit(), node.is_at_brim());
+    let answer = Answer { acknowledged, shortage, credit, is_at_brim, compared };
     writer.send(ANSWER, &answer.encode(writer.version())).await?;
-    Ok((answer.shortage.is_some() || answer.credit == Some(0)) && writer.version() >= SHORTAGE_SINCE)
+    Ok((shortage.is_some() || credit == Some(0) || is_at_brim) && writer.version() >= SHORTAGE_SINCE)
 }
 
 /// Waits for a frame to be applied, and tells the peer meanwhile that this node is at work.

@@ -99,6 +99,7 @@ pub struct Link {
     written: AtomicU64,
     heard: AtomicU64,
     broken: AtomicBool,
+    is_at_brim: AtomicBool,
     waiter_ids: AtomicU64,
     rechecks: AtomicU64,
     questions: AtomicU64,
@@ -137,6 +138,7 @@ impl Link {
             written: AtomicU64::new(0),
             heard: AtomicU64::new(0),
             broken: AtomicBool::new(false),
+            is_at_brim: AtomicBool::new(false),
             waiter_ids: AtomicU64::new(0),
             rechecks: AtomicU64::new(0),
             questions: AtomicU64::new(0),
@@ -286,6 +288,20 @@ impl Link {
         self.note_pending(&outbox);
         let (has_room, has_resumed) = (outbox.credit.renew(large, credit), outbox.pause.note(credit, now));
         has_room || has_resumed || balances() != before
+    }
+
+    /// Is no more to be sent of a frame that is cut, by the peer's last word?
+    #[must_use]
+    pub fn is_at_brim(&self) -> bool {
+        self.is_at_brim.load(Ordering::Relaxed)
+    }
+
+    /// That is its word now. When it takes more again, [`Self::appended`] ends.
+    pub fn note_brim(&self, is_at_brim: bool) {
+        if self.is_at_brim() != is_at_brim {
+            self.is_at_brim.store(is_at_brim, Ordering::Relaxed);
+            self.appended.notify_one();
+        }
     }
 
     /// The lane that a small message goes to whose partition's last one is at `sent`.

@@ -406,6 +406,8 @@ pub struct Answer {
     pub shortage: Option<Shortage>,
     /// Since version 12: bytes of large writes that may be under way to it, if it has a memory limit.
     pub credit: Option<u64>,
+    /// Since version 14: no more is to come of a frame that is cut, for now.
+    pub is_at_brim: bool,
     /// Answers to comparisons.
     pub compared: Vec<Compared>,
 }
@@ -414,6 +416,8 @@ pub struct Answer {
 pub const SHORTAGE_SINCE: u8 = 11;
 /// The first in which it grants credit.
 const CREDIT_SINCE: u8 = 12;
+/// The first in which it has pieces held back.
+const BRIM_SINCE: u8 = 14;
 /// Stands for a credit without a bound.
 const UNBOUNDED: u64 = u64::MAX;
 
@@ -421,7 +425,7 @@ impl Answer {
     /// The bytes of its frame, in a version of the peer protocol.
     #[must_use]
     pub fn encode(&self, version: u8) -> BytesMut {
-        let mut out = BytesMut::with_capacity(33 + COMPARED_BYTES * self.compared.len());
+        let mut out = BytesMut::with_capacity(34 + COMPARED_BYTES * self.compared.len());
         out.put_u64(self.acknowledged.small);
         out.put_u64(self.acknowledged.large);
         if version >= SHORTAGE_SINCE {
@@ -430,6 +434,9 @@ impl Answer {
         }
         if version >= CREDIT_SINCE {
             out.put_u64(self.credit.unwrap_or(UNBOUNDED));
+        }
+        if version >= BRIM_SINCE {
+            out.put_u8(self.is_at_brim.into());
         }
         for answer in &self.compared {
             out.put_u16(answer.partition);
@@ -468,6 +475,9 @@ impl Answer {
         if version >= CREDIT_SINCE {
             answer.credit =
                 Some(input.try_get_u64().map_err(|_| Malformed)?).filter(|&bytes| bytes != UNBOUNDED);
+        }
+        if version >= BRIM_SINCE {
+            answer.is_at_brim = input.try_get_u8().map_err(|_| Malformed)? != 0;
         }
         while !input.is_empty() {
             if input.len() < COMPARED_BYTES {

@@ -87,14 +87,16 @@ fn answers_read_back() {
     ];
     let acknowledged = Acknowledged { small: 9, large: 4 };
     let shortage = Some(Shortage { bytes: 1 << 40, is_pressing: true });
-    for (version, shortage, credit, head) in [
-        (10, None, None, 16),
-        (11, None, None, 17),
-        (11, shortage, None, 25),
-        (VERSION, None, None, 25),
-        (VERSION, shortage, Some(0), 33),
+    for (version, shortage, credit, is_at_brim, head) in [
+        (10, None, None, false, 16),
+        (11, None, None, false, 17),
+        (11, shortage, None, false, 25),
+        (13, None, None, false, 25),
+        (13, shortage, Some(0), false, 33),
+        (VERSION, None, None, false, 26),
+        (VERSION, shortage, Some(0), true, 34),
     ] {
-        let answer = Answer { acknowledged, shortage, credit, compared: compared.clone() };
+        let answer = Answer { acknowledged, shortage, credit, is_at_brim, compared: compared.clone() };
         let bytes = answer.encode(version);
         assert_eq!(Answer::decode(&bytes, version), Ok(answer));
         let whole = [head, head + COMPARED_BYTES, bytes.len()];
@@ -102,7 +104,7 @@ fn answers_read_back() {
             assert_eq!(Answer::decode(&bytes[..end], version), Err(Malformed), "cut at {end}");
         }
     }
-    let told = Answer { acknowledged, shortage, credit: Some(1), compared: Vec::new() }.encode(10);
+    let told = Answer { acknowledged, shortage, credit: Some(1), ..Answer::default() }.encode(10);
     assert_eq!(Answer::decode(&told, 10).map(|answer| answer.shortage), Ok(None));
 }
 

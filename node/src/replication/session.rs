@@ -11,6 +11,7 @@ use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::rope::Rope;
 use rand::RngExt;
 use smallvec::SmallVec;
+use tokio::time::{Instant, timeout_at};
 
 use super::link::{Lane, Link, Place};
 use super::message::{Answer, HEADER_BYTES};
@@ -26,6 +27,8 @@ pub(super) const MESSAGES: u8 = 1;
 pub(super) const LARGE_MESSAGES: u8 = 3;
 /// Frame kind: acknowledgement and answers of a replica.
 pub(super) const ANSWER: u8 = 2;
+/// However full a replica is, it gets a piece within this part of `replica-timeout`: else it would seem to make no progress.
+const HELD_PART: u32 = 4;
 
 /// Keeps a link to one run of a peer for as long as the map shows that run up.
 pub async fn keep_link(node: Arc<Node>, peer: NodeId, incarnation: Incarnation) {
@@ -75,6 +78,7 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
     let mut large = Cutter::new(1);
     let mut written = Place { lane: Lane::Small, position: 0 };
     let (mut large_written, mut large_last) = (Place { lane: Lane::Large, position: 0 }, 0);
+    let mut held_until = None;
     loop {
         let small = link.try_take();
         let is_idle = small.is_none();
@@ -102,7 +106,12 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
             large.add(LARGE_MESSAGES, frame_body(node, last, messages));
             large_written.position = std::mem::replace(&mut large_last, last);
         }
-        if !large.is_empty() {
+        // The first piece tells the replica how much room it has to make.
+        held_until = (large.has_begun() && link.is_at_brim()).then(|| {
+            held_until.unwrap_or_else(|| Instant::now() + node.config().cluster.replica_timeout / HELD_PART)
+        });
+        held_until = held_until.filter(|&until| Instant::now() < until);
+        if !large.is_empty() && held_until.is_none() {
             let (count, garbage) = large.write_piece(writer).await.map_err(text)?;
             node.discard(garbage);
             link.note_written(large_written, count);
@@ -110,7 +119,10 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
             tokio::task::yield_now().await;
         } else if is_idle {
             writer.flush().await.map_err(text)?;
-            link.appended().await;
+            match held_until {
+                Some(until) => timeout_at(until, link.appended()).await.unwrap_or_default(),
+                None => link.appended().await,
+            }
         }
         writer.flush().await.map_err(text)?;
     }
@@ -134,9 +146,10 @@ fn frame_body(node: &Node, last: u64, mut messages: Rope) -> VecDeque<Bytes> {
 async fn read_answers(node: &Arc<Node>, link: &Arc<Link>, reader: &mut FrameReader) -> Result<(), String> {
     while let Some(frame) = reader.read().await.map_err(|error| error.to_string())? {
         link.note_heard();
-        let Answer { acknowledged, shortage, credit, compared } =
+        let Answer { acknowledged, shortage, credit, is_at_brim, compared } =
             Answer::decode(&frame.body, reader.version()).map_err(|error| error.to_string())?;
         let now = node.clock().now();
+        link.note_brim(is_at_brim);
         // Before whoever waits for the acknowledgement goes on: it may have made the room itself.
         node.limit.peers.heard(link, acknowledged, shortage, now);
         let has_compared = !compared.is_empty();

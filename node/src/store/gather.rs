@@ -31,7 +31,7 @@ use crate::node::Node;
 const LOOKS: usize = 4096;
 /// Bytes that are copied in about the time of a look.
 const LOOK_BYTES: usize = 512;
-/// Pause behind each lock, in which others have the processor, unless memory is short and much is wasted.
+/// Pause behind each lock, in which others have the processor, unless memory is short and much is wasted, or a write waits.
 const PAUSE: Duration = Duration::from_millis(1);
 /// That much is much, in 1/1024 of the data.
 const WASTE_MUCH: u64 = 96;
@@ -244,10 +244,12 @@ pub async fn run(node: Arc<Node>) {
     loop {
         node.limit.wasteful().await;
         let (waste, began) = (node.limit.waste(), node.clock().now());
-        // Partitions that leave make new gaps, and their streams need the thread.
+        // Partitions that leave make new gaps, and their streams need the processor.
         let is_early = !node.is_half_full() && waste <= WASTE_WHILE_MOVING && has_moves(&node);
         if !is_early && again.is_due(began, waste, WASTE_STEP, took) {
+            node.limit.note_gathering(true);
             round(&node).await;
+            node.limit.note_gathering(false);
             took = PAUSE.max(node.clock().now().since(began));
         }
     }
@@ -269,7 +271,7 @@ async fn round(node: &Node) {
             let mut cursor = Cursor::START;
             while !step(node, id as PartitionId, &mut cursor, &mut mover) {
                 mover.left = LOOKS;
-                if node.is_half_full() && node.limit.waste() > WASTE_MUCH {
+                if node.limit.is_awaited() || node.is_half_full() && node.limit.waste() > WASTE_MUCH {
                     tokio::task::yield_now().await;
                 } else {
                     tokio::time::sleep(PAUSE).await;

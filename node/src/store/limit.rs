@@ -1,20 +1,21 @@
 //! Keeps a node within its memory limit.
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
-//! Not here: when resident memory is looked at (`watch`), and what waits for it (`swell`, `ration`), room on this node
-//! (`here`) and on those that have copies (`peers`), values on their way (`coming`), who gives how much (`shares`), making it
+//! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
+//! node (`here`) and on those that have copies (`peers`), values on their way (`coming`), who gives how much (`shares`), making it
 //! (`evictor`), which keys go (`evict`), writes that bring more than they tell (`surplus`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
 //! least of the last looks, so that buffers that come and go push no data out. They have the tenth above the limit; where
-//! that is too little, the rest is reserved below it. A limit that is too small for the node itself cannot be kept anyway,
-//! and leaves room for data.
+//! that is too little, the rest is reserved below it. Only for a large value that is on its way to the store do keys go
+//! ahead. A limit that is too small for the node itself cannot be kept anyway, and leaves room for data.
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
 //! copies of says so to their primaries, and they evict for it.
 
 pub mod again;
+mod brim;
 mod coming;
 mod evictor;
 mod here;
@@ -28,7 +29,7 @@ mod watch;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -37,7 +38,9 @@ use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
 
-pub use self::coming::{Arrivals, Coming};
+use self::brim::Brim;
+pub use self::brim::{BRIM_LOOK, Inlet};
+pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
 pub use self::pages::choose_pages;
 use self::peers::Peers;
@@ -81,8 +84,8 @@ const LOSS_STEP: u64 = 8;
 
 /// Above the limit by this part of it, nothing is written but by those who make room.
 const OVER_MAX: u64 = 32;
-/// For no more than this part of the limit is room made ahead: less than any limit leaves for data.
-const COMING_PART: u64 = 4;
+/// For no more than this part of what the limit leaves for data is room made ahead.
+const COMING_PART: u64 = 2;
 /// The part of the limit that primaries are asked for at once. Several may hear it, so what goes may be more.
 const ASKED_PART: u64 = 256;
 /// Or this part of what is too much, if that is more, as when the limit was lowered.
@@ -102,9 +105,14 @@ pub struct Limit {
     waste: AtomicU64,
     /// Much was wasted at a look.
     wasteful: Notify,
+    /// Gaps are being closed (`gather`).
+    is_gathering: AtomicBool,
     peak: AtomicU64,
     /// Bytes of long values that are [on their way](Coming).
     coming: AtomicU64,
+    /// Bytes that have come of those from other nodes.
+    arrived: AtomicU64,
+    brim: Brim,
     swell: Swell,
     ration: Ration,
     shares: ArcSwap<Shares>,
@@ -160,8 +168,11 @@ impl Limit {
             loss: AtomicU64::new(0),
             waste: AtomicU64::new(0),
             wasteful: Notify::new(),
+            is_gathering: AtomicBool::new(false),
             peak: AtomicU64::new(0),
             coming: AtomicU64::new(0),
+            arrived: AtomicU64::new(0),
+            brim: Brim::default(),
             swell: Swell::default(),
             ration: Ration::new(),
             shares: ArcSwap::default(),
@@ -211,17 +222,34 @@ impl Limit {
         self.wasteful.notified().await;
     }
 
-    fn note_waste(&self, waste: u64, tolerated: u64) {
+    /// Does a large write wait at the brim?
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.brim.is_awaited()
+    }
+
+    /// A round of `gather` begins, or has ended.
+    pub fn note_gathering(&self, is_gathering: bool) {
+        self.is_gathering.store(is_gathering, Relaxed);
+    }
+
+    /// What is lost of so much resident memory with so much data, in the unit of [`Self::waste`].
+    fn lost(&self, resident: u64, data: u64) -> u64 {
+        resident.saturating_sub(self.base.load(Relaxed) + data) * 1024 / data.max(DATA_MIN)
+    }
+
+    /// So many bytes are resident beside buffers, with so much data.
+    fn note_waste(&self, resident: u64, data: u64) {
+        let waste = self.lost(resident, data);
         self.waste.store(waste, Relaxed);
-        if waste > tolerated {
+        if waste > if data < DATA_MIN { WASTE_MIN_OF_LITTLE } else { WASTE_MIN } {
             self.wasteful.notify_one();
         }
     }
 
     /// Resident memory was looked at, with so much data; `looks`: the losses of the last looks.
     fn learn(&self, resident: u64, data: u64, looks: &mut VecDeque<u64>) {
-        let loss = resident.saturating_sub(self.base.load(Relaxed) + data) * 1024 / data.max(DATA_MIN);
-        self.note_waste(loss, if data < DATA_MIN { WASTE_MIN_OF_LITTLE } else { WASTE_MIN });
+        let loss = self.lost(resident, data);
         // With less in memory than there is data, a part of it lies in swap: that tells nothing of the rest.
         if data < DATA_MIN && resident > data {
             self.base.fetch_min(resident - data, Relaxed);
@@ -262,7 +290,10 @@ impl Node {
         if limit == 0 {
             return None;
         }
-        let coming = self.limit.coming.load(Relaxed).min(limit / COMING_PART);
+        let coming = match self.limit.coming.load(Relaxed) {
+            0 => 0,
+            coming => coming.min(limit.saturating_sub(self.limit.used(0, limit)) / COMING_PART),
+        };
         let bytes = (self.used_memory() + coming + more as u64).saturating_sub(limit);
         (bytes > 0).then_some(Excess { bytes, limit })
     }
@@ -283,7 +314,7 @@ impl Node {
         let excess = self.excess(self.limit.here.expected())?;
         let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
         let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
-        Some(Shortage { bytes, is_pressing: excess.is_pressing() })
+        Some(Shortage { bytes, is_pressing: excess.is_pressing() || self.limit.is_awaited() })
     }
 
     /// Bytes of writes that each primary may have under way to this node; `None` without a limit.
@@ -344,6 +375,10 @@ impl Node {
 
     /// Makes room wherever there is need: one bounded step.
     fn make_room(&self) -> Pace {
+        // Evicting short entries leaves more resident than before, until their gaps are closed.
+        if self.limit.is_awaited() && self.limit.is_gathering.load(Relaxed) {
+            return Pace::Wait;
+        }
         let policy = self.policy();
         let pace = self.limit.here.make_room(self, policy);
         policy.map_or(pace, |policy| pace.max(self.limit.peers.make_room(self, policy)))

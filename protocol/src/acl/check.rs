@@ -74,6 +74,12 @@ impl Rules {
         }
         Err(denial)
     }
+
+    /// Is the command allowed with any keys at all? For a request of which only the name has come.
+    #[must_use]
+    pub fn allow_command(&self, spec: &CommandSpec) -> bool {
+        std::iter::once(&self.root).chain(&self.selectors).any(|selector| selector.commands.allow(spec, None))
+    }
 }
 
 impl Selector {

@@ -2,16 +2,19 @@
 //!
 //! For: standing in line before more of it is read, and only once there is more: a silent client would hold up the line, and
 //! `hoard` would not see that it has stalled.
-//! Not here: the rules of the line (`intake`), all other reading (`talk`).
+//! Then waiting for room, if it is a large write.
+//! Not here: the rules of the line (`intake`) and of that room (`inflow`), all other reading (`talk`).
 
 use std::io;
 
 use bytes::BytesMut;
 
 use super::Connection;
-use super::talk::Heard;
+use super::talk::{Heard, rest_until};
 use crate::net::client::Rest;
+use crate::net::inflow::{Inflow, write_named};
 use crate::net::intake::{LONG_REQUEST_BYTES, Turn};
+use crate::net::large::LARGE_REQUEST_BYTES;
 
 impl Connection {
     /// Is a request under way for which there is a line? Who has not logged in gets no place there.
@@ -24,32 +27,62 @@ impl Connection {
     /// As [`Self::listen`], behind those whose turn comes first.
     pub(super) async fn listen_in_turn(&mut self) -> io::Result<Heard> {
         if !self.turn.as_ref().is_some_and(Turn::is_kept) {
-            let heard = self.listen_without_reading().await?;
+            let mut inflow = self.inflow.take();
+            let heard = Inflow::wait_for(&mut inflow, self.listen_without_reading()).await?;
+            self.inflow = inflow;
             if !matches!(heard, Heard::Ready) {
                 return Ok(heard);
             }
         }
-        while self.needs_turn() && self.stand_in_line().await {}
+        while self.needs_turn() {
+            // What has come in an earlier turn takes room meanwhile.
+            self.note_inflow();
+            if !self.stand_in_line().await {
+                break;
+            }
+        }
         if self.place.client.is_killed() {
             return Ok(Heard::Wake);
         }
+        self.note_inflow();
         let Some(mut turn) = self.turn.take() else { return self.listen().await };
-        let heard = turn.wait_for(self.listen()).await;
-        self.turn = Some(turn);
+        let mut inflow = self.inflow.take();
+        if let Some(inflow) = &inflow
+            && inflow.room().await
+        {
+            turn.has_waited();
+            self.place.client.heard(self.node.clock().now());
+        }
+        let heard = Inflow::wait_for(&mut inflow, turn.wait_for(self.listen())).await;
+        (self.turn, self.inflow) = (Some(turn), inflow);
         heard
     }
 
+    /// The request under way has been answered, or may wait for any time.
+    pub(super) fn end_turn(&mut self) {
+        (self.turn, self.inflow) = (None, None);
+    }
+
+    /// What has come of a large write counts from its first turn on.
+    fn note_inflow(&mut self) {
+        if self.turn.is_some() {
+            self.inflow = self.inflow.take().or_else(|| self.new_inflow());
+            self.inflow.iter_mut().for_each(|inflow| inflow.note(self.input.len(), self.turn.as_ref()));
+        }
+    }
+
+    /// Of the request under way, if it is a large write. One that will be refused pushes nothing out.
+    fn new_inflow(&self) -> Option<Inflow> {
+        let (known, _) = self.parser.extent();
+        let may_stay = known >= LARGE_REQUEST_BYTES && known as u64 <= self.node.room_at_most();
+        let is_allowed = |spec| self.session.user().rules.allow_command(spec);
+        (may_stay && write_named(&self.input).is_some_and(is_allowed))
+            .then(|| Inflow::new(&self.node, &self.place.client))
+    }
+
     async fn listen_without_reading(&mut self) -> io::Result<Heard> {
-        let client = &self.place.client;
-        client.set_rest(Rest::WithBuffers);
-        let heard = tokio::select! {
-            biased;
-            has_more = self.socket.has_more() => if has_more? { Heard::Ready } else { Heard::Closed },
-            () = client.woken() => Heard::Wake,
-            () = std::future::ready(()), if client.has_messages() => Heard::Wake,
-        };
-        client.set_rest(Rest::Not);
-        Ok(heard)
+        let sent = async { Ok(if self.socket.has_more().await? { Heard::Ready } else { Heard::Closed }) };
+        rest_until(&self.place.client, Rest::WithBuffers, sent).await
     }
 
     fn needs_turn(&self) -> bool {

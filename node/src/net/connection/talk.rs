@@ -16,7 +16,7 @@ use super::{Connection, Due, READ_BYTES};
 use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::client::{BUFFERS_KEPT, Rest};
-use crate::net::clients::Flag;
+use crate::net::clients::{Client, Flag};
 use crate::net::intake::Turn;
 use crate::net::large::write_all;
 
@@ -147,6 +147,7 @@ impl Connection {
             if self.place.client.has_messages() {
                 // It may never read them.
                 self.turn.iter_mut().for_each(Turn::give_way);
+                self.inflow = None;
                 Box::pin(self.write_messages()).await?;
             }
             if self.place.client.is_killed() {
@@ -191,36 +192,16 @@ impl Connection {
 
     /// Waits until the client has sent something, or the connection is woken.
     pub(super) async fn listen(&mut self) -> io::Result<Heard> {
-        let has_buffers = self.input.capacity() > 0;
-        let most = if has_buffers { self.make_room().await } else { 0 };
-        let client = &self.place.client;
-        // Messages that are left over wait for the client's own commands, if there are any, and for nothing else.
-        let has_messages = client.has_messages();
-        client.set_rest(if has_buffers { Rest::WithBuffers } else { Rest::WithoutBuffers });
-        let heard = if has_buffers {
-            let mut room = (&mut self.input).limit(most);
-            tokio::select! {
-                biased;
-                read = self.socket.read_buf(&mut room) => match read? {
-                    0 => Heard::Closed,
-                    count => Heard::Bytes(count),
-                },
-                () = client.woken() => Heard::Wake,
-                () = std::future::ready(()), if has_messages => Heard::Wake,
-            }
-        } else {
-            tokio::select! {
-                biased;
-                ready = self.socket.readable() => {
-                    ready?;
-                    Heard::Ready
-                }
-                () = client.woken() => Heard::Wake,
-                () = std::future::ready(()), if has_messages => Heard::Wake,
-            }
+        if self.input.capacity() == 0 {
+            let ready = async { self.socket.readable().await.map(|()| Heard::Ready) };
+            return rest_until(&self.place.client, Rest::WithoutBuffers, ready).await;
+        }
+        let most = self.make_room().await;
+        let read = async {
+            let count = self.socket.read_buf(&mut (&mut self.input).limit(most)).await?;
+            Ok(if count == 0 { Heard::Closed } else { Heard::Bytes(count) })
         };
-        client.set_rest(Rest::Not);
-        Ok(heard)
+        rest_until(&self.place.client, Rest::WithBuffers, read).await
     }
 
     /// Is the connection to be closed since its client has been silent for too long? One that has been for a while
@@ -237,4 +218,23 @@ impl Connection {
         }
         timeout.is_some_and(|longest| silent >= longest)
     }
+}
+
+/// A connection rests until its socket has told something, or it is woken.
+pub(super) async fn rest_until(
+    client: &Client,
+    rest: Rest,
+    told: impl Future<Output = io::Result<Heard>>,
+) -> io::Result<Heard> {
+    // Messages that are left over wait for the client's own commands, if there are any, and for nothing else.
+    let has_messages = client.has_messages();
+    client.set_rest(rest);
+    let heard = tokio::select! {
+        biased;
+        heard = told => heard,
+        () = client.woken() => Ok(Heard::Wake),
+        () = std::future::ready(()), if has_messages => Ok(Heard::Wake),
+    };
+    client.set_rest(Rest::Not);
+    heard
 }

@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use korum_protocol::command::{Flags, lookup, resolve};
+use korum_protocol::command::{Flags, resolve};
 use korum_protocol::id::NodeId;
 use korum_protocol::peer::piece::{Begun, PIECE_BYTES, STREAMS_MAX};
 use korum_protocol::resp::request::{Parsed, RequestParser};
 use korum_protocol::rope::Rope;
 
 use super::super::ahead::short_requests;
+use super::super::inflow::write_named;
 use super::super::measure::{Measure, note_late};
 use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError, Tenure};
 use super::answers::encode_batch;
@@ -26,7 +27,7 @@ use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
-use crate::store::limit::Arrivals;
+use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet};
 use crate::store::{Garbage, Source};
 
 /// Batches that one peer may have waiting here for acknowledgements.
@@ -55,17 +56,19 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
         let mut glancer = Glancer::default();
         let parkings = Parkings::new(&node, peer_node, tenure.clone(), &replies);
         let mut effort = Effort::default();
-        let mut arrivals = Arrivals::at(&node);
+        let mut arrivals = Arrivals::at(&node, Inlet::Forward);
         loop {
             effort.rest().await;
             let frame = reader.buffered().map_err(|error| error.to_string())?;
             let may_stay = |begun: &Begun<'_>| is_write(begun) && begun.total as u64 <= node.room_at_most();
             arrivals.note(reader.begun().filter(may_stay));
             let Some(frame) = frame else {
+                let are_held = arrivals.are_held();
                 let is_open = tokio::select! {
                     biased;
                     _ = departure.wait_for(|&departs| departs) => false,
-                    is_open = reader.fill() => is_open.map_err(|error| error.to_string())?,
+                    is_open = reader.fill(), if !are_held => is_open.map_err(|error| error.to_string())?,
+                    () = async { tokio::time::sleep(BRIM_LOOK).await }, if are_held => true,
                     () = arrivals.lapse(), if arrivals.count() => true,
                 };
                 if is_open { continue } else { break }
@@ -148,12 +151,9 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
     }
 }
 
-/// Is it a request for which room will be made, by the name of its command? That is its third line.
+/// Is it a request for which room will be made?
 fn is_write(begun: &Begun<'_>) -> bool {
-    let request = begun.front.get(HEAD_BYTES..).filter(|_| begun.kind == REQUESTS);
-    let name = request.and_then(|request| request.split(|&byte| byte == b'\n').nth(2));
-    name.and_then(|name| lookup(name.trim_ascii_end()))
-        .is_some_and(|spec| spec.flags.contains(Flags::WRITE) && spec.flags.contains(Flags::DENYOOM))
+    begun.kind == REQUESTS && begun.front.get(HEAD_BYTES..).and_then(write_named).is_some()
 }
 
 /// Ends with a goodbye when nobody can reply any more.

@@ -49,6 +49,12 @@ impl Cutter {
         self.waiting.is_empty() && self.under_way.is_empty()
     }
 
+    /// Some of a frame was written, and not all.
+    #[must_use]
+    pub fn has_begun(&self) -> bool {
+        self.under_way.iter().any(|cut| cut.offset > 0)
+    }
+
     /// Bytes not written yet.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {

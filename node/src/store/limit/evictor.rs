@@ -44,7 +44,7 @@ pub(super) struct Evictor {
 enum Skip {
     /// None of its keys is for this evictor.
     Nothing,
-    /// A slow command holds it, or it takes no writes at the moment.
+    /// A slow command holds it, it takes no writes at the moment, or their effects would not get to the copy.
     NotNow,
 }
 
@@ -171,6 +171,9 @@ impl Evictor {
     /// Makes room in the segment whose turn it is; also the bytes that are free now.
     fn visit(&mut self, node: &Node, wish: &Wish) -> Result<(Visit, u64), Skip> {
         let id = self.hand.partition(node.store().len()) as PartitionId;
+        if !node.store().is_served(id) {
+            return Err(Skip::Nothing);
+        }
         let tried = (0..TRIES).find_map(|_| {
             std::hint::spin_loop();
             node.store().try_lock(id)
@@ -188,7 +191,12 @@ impl Evictor {
         if !self.copied_by.is_none_or(is_copied) {
             return Err(Skip::Nothing);
         }
-        if !node.is_leased() || primary.admits(true) != Admission::Ready {
+        let is_stuck =
+            |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && copy.is_behind_brim());
+        if self.copied_by.is_some_and(is_stuck)
+            || !node.is_leased()
+            || primary.admits(true) != Admission::Ready
+        {
             return Err(Skip::NotNow);
         }
         if self.hand.resume() {

@@ -192,7 +192,7 @@ impl Here {
                 }
             }
         };
-        if search.own < 1.0 && !excess.is_pressing() {
+        if search.own < 1.0 && !excess.is_pressing() && !node.limit.is_awaited() {
             // Writes pay for themselves, here and at the others.
             work.spent = work.spent.filter(|spent| search.freed <= spent.left);
             self.end(node, &mut work);

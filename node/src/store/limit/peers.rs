@@ -106,7 +106,7 @@ impl Peers {
     /// been far above its limit for a while.
     pub fn room_for_copy(&self, link: &Arc<Link>, now: Tick) -> Room {
         match self.short.load().iter().find(|peer| Arc::ptr_eq(&peer.link, link) && peer.is_pressing()) {
-            // Its gaps are closed (`gather`) by the thread that would apply the chunks.
+            // Chunks would take the room that is made for it.
             None if link.is_paused(now) => Room::Later,
             None => Room::Enough,
             Some(peer) if peer.pressing_for(now) > PATIENCE => Room::None(OUT_OF_MEMORY_THERE),
@@ -170,9 +170,11 @@ impl Peer {
         }
         self.is_pressing.store(shortage.is_some_and(|it| it.is_pressing), Relaxed);
         let Some(Shortage { bytes, .. }) = shortage else { return self.short.store(0, Relaxed) };
+        // Its large lane stands still until there is room, and nothing that is evicted meanwhile goes that way.
+        let large = if self.link.is_at_brim() { u64::MAX } else { acknowledged.large };
         // While something is being evicted for it, what it says is old.
         if let Ok(mut work) = self.work.try_lock()
-            && acknowledged.covers(work.evicted_at)
+            && (Acknowledged { large, ..acknowledged }).covers(work.evicted_at)
         {
             if !self.is_short() {
                 work.is_in_vain = false;
@@ -193,7 +195,9 @@ impl Peer {
         };
         let short = self.short.load(Relaxed);
         if work.evictor.outlook().is_some_and(|outlook| is_too_little(outlook.may_go, short)) {
-            work.is_in_vain |= self.pressing_for(node.clock().now()) > patience(policy);
+            // At the brim some partitions are not seen.
+            work.is_in_vain |=
+                !self.link.is_at_brim() && self.pressing_for(node.clock().now()) > patience(policy);
             return if work.is_in_vain { Room::None(OUT_OF_MEMORY_THERE) } else { unpaid };
         }
         self.evict(node, policy, &mut work);

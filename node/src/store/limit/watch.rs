@@ -31,7 +31,7 @@ const LOOK_NEAR: Duration = Duration::from_millis(10);
 const NEAR_PART: u64 = 32;
 /// So much growth is always expected, bytes: what short writes that begin all at once add between two looks that are not near.
 const GROWTH_BYTES_MIN: u64 = 24 << 20;
-/// While clients hold more than this part of the data, nothing is to be learned of the allocator: what they take in all is
+/// While buffers hold more than this part of the data, nothing is to be learned of the allocator: what they take in all is
 /// known roughly, and data must not go for the rest of it.
 const HELD_PART: u64 = 8;
 /// When more is resident than is needed, by this part of the data, threads take back what others have freed of their
@@ -107,6 +107,7 @@ impl Watch {
         let (resident, limit) = (process::resident_bytes(), node.live.maxmemory());
         let taken =
             resident.saturating_sub(self.held) + node.limit.reserved(node.store().counted_bytes(), limit);
+        node.limit.brim.note(node, resident, now);
         node.limit.swell.note(taken, limit, now);
         if node.limit.ration.renew(taken, limit, now) {
             node.notify_changed();
@@ -115,7 +116,8 @@ impl Watch {
         self.growth.note(resident, now);
         let expected = taken + self.growth.bytes / 2;
         // A long value may have to wait with less than that.
-        let is_swollen = limit > 0 && (expected > limit + near || node.limit.swell.is_felt());
+        let is_felt = node.limit.swell.is_felt() || node.limit.is_awaited();
+        let is_swollen = limit > 0 && (expected > limit + near || is_felt);
         if is_swollen || self.counted.is_none_or(|last| now.since(last) >= LOOK) {
             self.counted = Some(now);
             self.count(node, resident, now, is_swollen);
@@ -130,8 +132,11 @@ impl Watch {
         // Large values that wait are shared with the store.
         let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
-        if self.held <= data.max(DATA_MIN) / HELD_PART {
-            node.limit.learn(resident.saturating_sub(self.held), data, &mut self.losses);
+        node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
+        let buffers = (self.held + node.limit.arrived.load(Relaxed)).min(unexplained);
+        node.limit.note_waste(resident - buffers, data);
+        if buffers <= data.max(DATA_MIN) / HELD_PART {
+            node.limit.learn(resident - buffers, data, &mut self.losses);
         }
         let limit = node.live.maxmemory();
         self.pages.follow(data, allocator::long_bytes(), resident, limit);
