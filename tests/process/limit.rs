@@ -1,6 +1,7 @@
 //! The memory limit: what goes and what stays, what is refused, and that memory keeps to it.
 //!
-//! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit.
+//! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit; `scratch`, with
+//! writes that copy them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,6 +13,7 @@ use korum_tests::harness::{alone, wait};
 
 mod brim;
 mod copies;
+mod scratch;
 
 const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 /// Room for data that a node has under its limit, bytes.

@@ -1,4 +1,4 @@
-//! How long a command will take, told before it runs.
+//! How long a command will take, and how much memory, told before it runs.
 //!
 //! For: knowing by its arguments and the size of its keys that a command would hold its thread for milliseconds, alone or
 //! with those before it.
@@ -10,6 +10,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
 use korum_protocol::resp::Args;
 use korum_protocol::rope::HELD_BYTES_MIN;
@@ -42,6 +43,11 @@ const PARTITION_BYTES_MIN: usize = 64 << 10;
 const KEYS_BYTES_MIN: usize = 1 << 20;
 /// A pattern with less behind its first `*` is taken for quick, bytes.
 const TRIED_BYTES_MIN: usize = 128;
+
+/// What a member of a collection takes beside its state, bytes.
+const MEMBER_BYTES: usize = 32;
+/// So many keys of a command are named: an eviction compares each of them with all of their partition's.
+const STORED_KEYS_MAX: usize = 64;
 
 /// What the time of a command grows with; a number is the time for each.
 #[derive(Clone, Copy)]
@@ -159,6 +165,46 @@ impl Prospect<'_> {
         let id = self.spec.id;
         let cost = Cost::of(id).or_else(|| self.answers_under_the_lock().then(|| Cost::of_answer(id))?);
         cost.map_or(Duration::ZERO, |cost| self.time_of(cost)).max(self.time_of_arguments(source))
+    }
+
+    /// Bytes that a write takes to make its result of what is stored. Only what is sure counts, since keys go for it: a
+    /// union is as large as its largest source, while nothing is known of an intersection.
+    #[must_use]
+    pub fn scratch_bytes(&self) -> usize {
+        use CommandId::*;
+        let (id, args) = (self.spec.id, self.args);
+        let size = |value: ValueRef<'_>| value.state_bytes() + MEMBER_BYTES * value.items();
+        let is_source = |value: &ValueRef<'_>| match value {
+            ValueRef::String(_) => id == BitOp,
+            ValueRef::Set(_) => id != BitOp,
+            ValueRef::SortedSet(_) => !matches!(id, BitOp | SUnionStore),
+            _ => !matches!(id, BitOp | SUnionStore | ZUnionStore),
+        };
+        let source = |at| self.value(at).filter(is_source).map_or(0, size);
+        let largest_source = || self.keys().skip(1).map(source).max().unwrap_or(0);
+        // A collection is written whole for the copies: as an effect, and as the frame of that.
+        let carried = 2 * usize::from(self.is_followed);
+        match id {
+            BitOp => largest_source(),
+            // Its members are gathered, then stored.
+            SUnionStore | ZUnionStore => (2 + carried) * largest_source(),
+            Sort if self.keys().nth(1).is_some() && !args.iter().any(|word| is(word, "limit")) => {
+                (2 + carried) * source(1)
+            }
+            Rename | RenameNx | Move | Copy => carried * source(1),
+            Append | SetRange | SetBit | BitField => {
+                self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(id, args, len))
+            }
+            _ => 0,
+        }
+    }
+
+    /// Its first keys, as they are stored.
+    #[must_use]
+    pub fn stored_keys(&self) -> Vec<Bytes> {
+        let is_script = matches!(Cost::of(self.spec.id), Some(Cost::Script));
+        let places = self.keys().chain(is_script.then(|| self.keys_of_script()).into_iter().flatten());
+        places.take(STORED_KEYS_MAX).map(|at| Bytes::copy_from_slice(self.names.at(self.args, at))).collect()
     }
 
     /// Whatever else it does: to look at long arguments, or copy them. Values that are held on to take no time.

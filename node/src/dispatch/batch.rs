@@ -76,6 +76,8 @@ pub struct Batch {
     pub(super) wanted: Option<Wanted>,
     /// At the partition of what is run next, on a thread on which that may take long.
     pub(super) turn: Option<Turn>,
+    /// Bytes of the lengthy command under way for which room was made before its turn.
+    pub(super) room_made: usize,
     /// Of a forwarded batch that stands in line.
     pub(super) patron: Option<Patron>,
     /// Of the connection on which forwarded requests have come.
@@ -130,6 +132,7 @@ impl Batch {
             unjoined: None,
             wanted: None,
             turn: None,
+            room_made: 0,
             patron: None,
             tenure: None,
             late: Vec::new(),
@@ -342,7 +345,7 @@ impl Batch {
     #[must_use]
     pub fn is_put_off(&self) -> bool {
         !self.later.is_empty()
-            || self.wanted.is_some_and(|wanted| wanted.lengthy.is_some())
+            || self.wanted.as_ref().is_some_and(|wanted| wanted.lengthy.is_some())
             || self.unjoined.as_ref().is_some_and(|unjoined| unjoined.is_here)
     }
 

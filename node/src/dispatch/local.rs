@@ -18,7 +18,7 @@ use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
 use super::route::Port;
-use super::turn::Wanted;
+use super::turn::{Need, Wanted};
 use super::{execute, functions, notable, publish, track};
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::{LENGTHY, Names, Prospect};
@@ -80,7 +80,9 @@ impl Batch {
             return false;
         }
         let known = self.known_bytes(node, id, spec, args, caller);
-        match known.map_or(Room::Enough, |known| room_for(node, id, spec, args, caller, known)) {
+        match known
+            .map_or(Room::Enough, |known| room_for(node, id, spec, args, caller, known, self.room_made))
+        {
             Room::Enough => self.means.is_full = false,
             Room::Later => {
                 self.block(id);
@@ -107,7 +109,7 @@ impl Batch {
         } else if let Some(mut held) = node.store().lock_unless_occupied(id) {
             self.execute_weighed(node, &mut held, &visit)
         } else {
-            self.wanted.get_or_insert(Wanted { partition: id, lengthy: None });
+            self.wanted.get_or_insert(Wanted { partition: id, lengthy: None, need: None });
             false
         };
         if !has_run {
@@ -131,11 +133,11 @@ impl Batch {
         let foreseen = visit.known.filter(|_| limit > 0).map(|known| held.keyspace.memory_bytes() + known);
         let has_run = self.execute_held(node, held, visit);
         if has_run && let Some(foreseen) = foreseen {
-            node.limit.surplus.note(
-                visit.spec.id,
-                held.keyspace.memory_bytes().saturating_sub(foreseen),
-                limit,
-            );
+            let (id, surplus) = (visit.spec.id, held.keyspace.memory_bytes().saturating_sub(foreseen));
+            node.limit.surplus.note(id, surplus, limit);
+            if visit.may_take_long {
+                node.limit.lengthy_surplus.note(id, surplus, limit);
+            }
         }
         has_run
     }
@@ -170,10 +172,11 @@ impl Batch {
         let names = Names::of(&keyspace.databases, caller);
         if !may_take_long {
             let (reputation, now_ms) = (&node.scripts.reputation, self.means.now_ms);
-            let time = Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed }
-                .time(&self.means.source);
+            let prospect = Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed };
+            let time = prospect.time(&self.means.source);
             if time >= LENGTHY {
-                self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command) });
+                let need = Need::of(node, id, &prospect, visit.known);
+                self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command), need });
                 return false;
             }
             self.effort += time;
@@ -334,7 +337,8 @@ impl Batch {
     }
 }
 
-/// Whether there is room for a command that is `known` to bring so many bytes, here and at the copies.
+/// Whether there is room for a command that is `known` to bring so many bytes, here and at the copies. For some of
+/// them room was made here already.
 #[inline]
 fn room_for(
     node: &Node,
@@ -343,9 +347,10 @@ fn room_for(
     args: &Args<'_>,
     caller: Caller,
     known: usize,
+    room_made: usize,
 ) -> Room {
     let bytes = known + node.surplus_of(spec.id);
     let is_own_frame = caller.port == Port::Forwarded && args.bytes() >= PIECE_BYTES;
-    let here = node.room(bytes, if is_own_frame { args.bytes() } else { 0 });
+    let here = node.room(bytes.saturating_sub(room_made), if is_own_frame { args.bytes() } else { 0 });
     if here == Room::Enough { node.room_on_copies(id, bytes) } else { here }
 }

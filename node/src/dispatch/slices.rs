@@ -22,7 +22,7 @@ use crate::command::string::REPLY_TOO_LARGE;
 use crate::node::Node;
 
 /// Arguments of a slice, and those above which a command is cut: some milliseconds of work.
-const ARGUMENTS_MAX: usize = 1024;
+pub const ARGUMENTS_MAX: usize = 1024;
 /// The same for `MGET` while it is not known how long values are.
 const FIRST_READ_MAX: usize = 256;
 /// Keys of the first slice of an `MGET`, which tells: one more slice costs little beside the others.

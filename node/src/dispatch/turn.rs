@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
+use korum_protocol::command::Flags;
 use korum_protocol::map::PartitionId;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
@@ -14,18 +15,46 @@ use korum_protocol::rope::Rope;
 use super::batch::Batch;
 use super::forwarded::is_unit;
 use super::parts::{Counted, Into, Task, TaskState};
+use crate::command::Prospect;
 use crate::env::random::random;
 use crate::executor::blocking;
 use crate::net::peer::Tenure;
 use crate::node::Node;
+use crate::store::limit::{Pin, Scratch};
 use crate::store::line::Turn;
 
 /// What a batch stands in line for.
-#[derive(Clone, Copy)]
 pub(super) struct Wanted {
     pub partition: PartitionId,
     /// The command that needs another thread there; without one, the partition was occupied.
     pub lengthy: Option<usize>,
+    /// Under a memory limit, what that command takes to make its result.
+    pub need: Option<Need>,
+}
+
+/// Room that has to be made before a lengthy write runs.
+pub(super) struct Need {
+    bytes: usize,
+    /// So many of them it names in its request, and would make room for once more.
+    growth: usize,
+    _sources: Arc<Pin>,
+}
+
+impl Need {
+    /// Of a command that is `known` to bring so many bytes, if it brings any. To be called under its partition's lock.
+    pub(super) fn of(
+        node: &Node,
+        id: PartitionId,
+        prospect: &Prospect<'_>,
+        known: Option<usize>,
+    ) -> Option<Self> {
+        if node.live.maxmemory() == 0 {
+            return None;
+        }
+        let bytes = prospect.scratch_bytes().max(node.scratch_of(prospect.spec.id));
+        let growth = known.unwrap_or(0).saturating_sub(prospect.args.bytes());
+        (bytes > 0).then(|| Self { bytes, growth, _sources: node.limit.pins.pin(id, prospect.stored_keys()) })
+    }
 }
 
 /// The node that waits for a forwarded batch. Once it has told its client that the outcome is unknown, the batch must not
@@ -94,18 +123,34 @@ impl Batch {
     /// Dropping this leaves an empty batch, and a lengthy command that has begun runs to its end, in its turn.
     pub(super) async fn take_turn(&mut self, node: &Arc<Node>, input: &[u8]) {
         let Some(wanted) = self.wanted.take() else { return };
+        // Before the partition is occupied, whose keys may be those that have to go.
+        let (bytes, growth) = wanted.need.as_ref().map_or((0, 0), |need| (need.bytes, need.growth));
+        let scratch = Scratch::for_result(node, bytes).await;
+        if let Err(why) = scratch
+            && let Some(task) = self.lengthy_task(&wanted)
+            && self.tasks[task].spec.flags.contains(Flags::DENYOOM)
+        {
+            self.tasks[task].state = TaskState::Done(Rope::from(format!("-{why}\r\n").as_bytes()));
+            return;
+        }
         let turn = node.store().occupy(wanted.partition).await;
+        self.room_made = scratch.as_ref().map_or(0, Scratch::bytes).min(growth);
         self.use_turn(node, input, wanted, turn).await;
+        self.room_made = 0;
+    }
+
+    /// The task that needs another thread, unless it was sent to another node under a newer map.
+    fn lengthy_task(&self, &Wanted { partition, lengthy, .. }: &Wanted) -> Option<usize> {
+        self.tasks.iter().position(|task| {
+            (Some(task.command), task.partition) == (lengthy, partition) && task.state == TaskState::Pending
+        })
     }
 
     async fn use_turn(&mut self, node: &Arc<Node>, input: &[u8], wanted: Wanted, turn: Turn) {
-        let Wanted { partition, lengthy } = wanted;
-        let Some(command) = lengthy else { return self.run_pending(node, input) };
-        let is_it = |task: &Task| {
-            (task.command, task.partition) == (command, partition) && task.state == TaskState::Pending
-        };
-        // Under a newer map it may have been sent to another node.
-        let Some(task) = self.tasks.iter().position(is_it) else { return };
+        if wanted.lengthy.is_none() {
+            return self.run_pending(node, input);
+        }
+        let Some(task) = self.lengthy_task(&wanted) else { return };
         let may_be_script = is_unit(self.tasks[task].spec.id);
         let interpreter = if may_be_script { node.executor().interpreter().await } else { None };
         let mut request = Rope::new();

@@ -261,7 +261,11 @@ impl Client {
 
     /// Of that, a large write that is read as there is room, bytes.
     pub(super) fn write_bytes(&self) -> u64 {
-        if self.has_flag(Flag::Inflow) { self.query_bytes.load(Relaxed) } else { 0 }
+        if self.has_flag(Flag::Inflow) {
+            self.query_bytes.load(Relaxed) + self.transaction_bytes.load(Relaxed)
+        } else {
+            0
+        }
     }
 
     /// Tells how many commands it has queued since `MULTI`, how many keys it watches, and what these take.

@@ -26,6 +26,7 @@ use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
+pub(super) use self::line::Refusal;
 use self::relay::Luck;
 use self::round::Seat;
 use super::ahead::Ahead;
@@ -76,6 +77,8 @@ pub struct Connection {
     pub(super) turn: Option<Turn>,
     /// The same, if that request is a large write.
     pub(super) inflow: Option<Inflow>,
+    /// Of the request under way, if nothing is kept of that since there is no room for it.
+    skipped: Option<Refusal>,
     ahead: Ahead,
     pub(super) output: Rope,
     pub(super) batch: Box<Batch>,
@@ -154,6 +157,7 @@ impl Connection {
             input: BytesMut::new(),
             turn: None,
             inflow: None,
+            skipped: None,
             ahead: Ahead::default(),
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
@@ -206,15 +210,13 @@ impl Connection {
         self.input.advance(consumed);
         if consumed > 0 {
             self.leave_buffer(consumed);
-            self.end_turn();
+            self.end_request();
         }
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
                 let request = self.take_request(length);
-                // It may wait for any time.
-                self.end_turn();
-                Box::pin(self.run_alone(spec, request.buffer())).await;
+                Box::pin(self.run_alone_in_room(spec, request.buffer())).await;
                 used += length;
             }
             After::Large(spec, length) => {
@@ -222,7 +224,7 @@ impl Connection {
                 self.write().await?;
                 let request = self.take_request(length);
                 Box::pin(self.run_large(spec, request)).await;
-                self.end_turn();
+                self.end_request();
                 used += length;
             }
             After::Paused | After::Close => self.end_turn(),
@@ -329,6 +331,22 @@ impl Connection {
             self.stride = Stride::default();
         }
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
+    }
+
+    async fn run_alone_in_room(&mut self, spec: &'static CommandSpec, request: &[u8]) {
+        if self.is_large_exec(spec) {
+            match self.scratch(spec, request, || false).await {
+                Ok(mut scratch) => {
+                    scratch.give_way();
+                    self.run_alone(spec, request).await;
+                }
+                Err(why) => self.answer_refusal(Refusal { spec, why }).await,
+            }
+            return self.end_turn();
+        }
+        // It may wait for any time.
+        self.end_turn();
+        self.run_alone(spec, request).await;
     }
 
     async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) {

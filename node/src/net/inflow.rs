@@ -7,18 +7,18 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use korum_protocol::command::{CommandSpec, Flags, lookup};
 use tokio::time::sleep;
 
 use super::clients::{Client, Flag};
+use super::front::Write;
 use super::intake::{LIMIT_PART, Turn};
 use crate::node::Node;
-use crate::store::limit::{BRIM_LOOK, Coming, Inlet, LAPSE};
+use crate::store::limit::{BRIM_LOOK, Coming, Inlet, LAPSE, OUT_OF_MEMORY, Scratch};
 
-/// Bytes at the front of a request in which the name of any command ends.
-const NAME_BYTES_MAX: usize = 64;
+/// A script of up to this part of the limit runs in a full node: several may at once, each with its copies.
+const SCRIPT_PART: u64 = 256;
 
-/// One request. Dropping it gives up its room.
+/// One request, or one transaction. Dropping it gives up its room.
 pub(super) struct Inflow {
     node: Arc<Node>,
     client: Arc<Client>,
@@ -37,6 +37,11 @@ impl Inflow {
         let budget =
             if turn.is_some_and(Turn::is_kept) { self.node.live.maxmemory() / LIMIT_PART } else { 0 };
         self.coming.set(bytes.saturating_sub(budget as usize));
+    }
+
+    /// Can there be room for all of it, so many bytes?
+    pub(super) async fn may_grow_to(&self, bytes: usize) -> bool {
+        self.coming.may_grow_to(bytes).await
     }
 
     /// Waits until more may be read; true if it had to. Safe to drop.
@@ -67,9 +72,19 @@ impl Drop for Inflow {
     }
 }
 
-/// The command that a request begins with, if it is one for which room will be made. Its name is the third line.
-pub(super) fn write_named(request: &[u8]) -> Option<&'static CommandSpec> {
-    let mut lines = request[..request.len().min(NAME_BYTES_MAX)].split(|&byte| byte == b'\n');
-    let spec = lookup(lines.nth(2)?.trim_ascii_end())?;
-    (spec.flags.contains(Flags::WRITE) && spec.flags.contains(Flags::DENYOOM)).then_some(spec)
+/// Waits for so many bytes of `scratch` for a write of so many that is whole, and has come from a client or a peer.
+///
+/// # Errors
+/// As [`Scratch::for_request`].
+pub(super) async fn scratch_for(
+    node: &Arc<Node>,
+    write: Write,
+    bytes: usize,
+    scratch: usize,
+) -> Result<Scratch, &'static str> {
+    let budget = (node.live.maxmemory() / SCRIPT_PART) as usize;
+    match Scratch::for_request(node, bytes, scratch).await {
+        Err(OUT_OF_MEMORY) if write.runs_when_full(bytes, budget) => Ok(Scratch::default()),
+        outcome => outcome,
+    }
 }

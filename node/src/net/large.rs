@@ -7,24 +7,28 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use korum_protocol::command::CommandSpec;
+use korum_protocol::command::{CommandId, CommandSpec, key_positions};
+use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Args;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 use tokio::time::timeout;
 
 use super::clients::{Client, Flag};
-use super::connection::{Connection, READ_BYTES};
+use super::connection::{Connection, READ_BYTES, Refusal};
 use crate::admin::stats::Counter;
 use crate::dispatch::slices::{Slices, copied_bytes};
 use crate::executor::worker_number;
 use crate::net::socket::Socket;
 use crate::store::Source;
+use crate::store::limit::Scratch;
 
 /// A request of so many bytes is a batch of its own, and its buffer may be kept as the value in it.
 pub(super) const LARGE_REQUEST_BYTES: usize = 256 << 10;
 /// Behind a large value there is room of this part of it for the rest of its request, such as `EX 60`.
 const TAIL_PART: usize = 128;
+/// A request of many strings may be longer by this part than its first ones let expect.
+const GUESS_PART: usize = 8;
 /// Bytes read at once of a large request, a few hundred microseconds.
 const READ_BYTES_MAX: usize = 1 << 20;
 /// While little has come of a request, it gets room for so many times as much.
@@ -37,6 +41,14 @@ const MESSAGES_BYTES: usize = 256 << 10;
 const COUNT_ANEW: Duration = Duration::from_secs(1);
 /// Bytes written before other tasks of the thread get their turn.
 const WRITE_BYTES: usize = 512 << 10;
+
+/// What a batch of one runs of a command.
+enum Portion {
+    /// All, in this room.
+    Whole(Scratch),
+    /// Some of its keys.
+    Slice,
+}
 
 impl Connection {
     /// Takes a request of so many bytes from the front of the input.
@@ -62,7 +74,11 @@ impl Connection {
         self.node.stats.of(worker_number()).add_own(Counter::Commands, 1);
         self.place.client.touch(self.node.clock().now(), spec.full_name);
         let caller = self.session.caller(self.node.config().cluster.consistency);
-        let parser = std::mem::take(&mut self.parser);
+        let mut parser = std::mem::take(&mut self.parser);
+        if spec.id == CommandId::Exec {
+            // It is short, so the parser may have gone on to later requests.
+            parser.whole(&request).expect("a request that was parsed before");
+        }
         let args = parser.args(&request);
         let mut slices = None;
         if !self.session.transaction.queues(spec) {
@@ -85,8 +101,19 @@ impl Connection {
                 self.output.clear();
             }
         } else {
-            source.copy_out(args.ranges().iter().cloned()).await;
-            self.run_batch_of_one(spec, &request, &args, source, true).await;
+            let (view, here) = (self.node.view(), Some(self.node.id()));
+            let is_passed_on = || {
+                let primary = |at| view.row(view.partition_of_slot(slot_of(&args[at]))).primary;
+                key_positions(spec, &args)
+                    .is_ok_and(|keys| keys.clone().next().is_some() && keys.map(primary).all(|it| it != here))
+            };
+            match self.scratch(spec, &request, is_passed_on).await {
+                Ok(scratch) => {
+                    source.copy_out(args.ranges().iter().cloned()).await;
+                    self.run_batch_of_one(spec, &request, &args, source, Portion::Whole(scratch)).await;
+                }
+                Err(why) => self.answer_refusal(Refusal { spec, why }).await,
+            }
         }
         self.parser = parser;
         self.node.discard([request].into_iter().collect());
@@ -98,7 +125,7 @@ impl Connection {
         let args = parser.whole(&slice).expect("a request that was just encoded");
         let mut source = Source::of(slice.clone());
         source.copy_out(args.ranges().iter().cloned()).await;
-        self.run_batch_of_one(spec, &slice, &args, source, false).await;
+        self.run_batch_of_one(spec, &slice, &args, source, Portion::Slice).await;
     }
 
     async fn run_batch_of_one(
@@ -107,26 +134,28 @@ impl Connection {
         request: &[u8],
         args: &Args<'_>,
         source: Source,
-        is_whole: bool,
+        mut portion: Portion,
     ) {
         let view = self.node.view();
         let began = self.node.clock().now();
         self.batch.begin(&self.node);
         self.batch.set_source(source);
         let caller = self.session.caller(self.node.config().cluster.consistency);
-        // A write that runs here makes room for itself; one for another node stays a buffer until it is answered.
-        let mut inflow = self.inflow.take_if(|_| is_whole);
-        inflow.iter_mut().for_each(|inflow| inflow.note(0, None));
+        let bytes = request.len() + self.queued_bytes();
         if self.session.transaction.queues(spec) {
             self.queue(&view, spec, 0..request.len(), args, caller);
         } else {
             self.run_command(&view, spec, 0..request.len(), args, caller, None);
         }
-        if let Some(inflow) = inflow.as_mut().filter(|_| self.batch.asks_others(&self.node, &view)) {
-            inflow.note(request.len(), self.turn.as_ref());
+        // A write that runs here has made room for itself; one for another node stays a buffer until it is answered.
+        if let Portion::Whole(scratch) = &mut portion
+            && self.batch.asks_others(&self.node, &view)
+        {
+            scratch.give_way();
+            self.inflow.iter_mut().for_each(|inflow| inflow.note(bytes, self.turn.as_ref()));
         }
         let done_at = self.node.clock().now();
-        if is_whole {
+        if matches!(portion, Portion::Whole(_)) {
             self.end_command();
             self.count_calls(done_at.since(began));
         }
@@ -226,8 +255,15 @@ impl Connection {
         if !ends_value && come < GROWN_BYTES {
             return self.input.reserve(more);
         }
-        let tail = if self.parser.extent().1 > known { known / TAIL_PART } else { 0 };
-        let room = if ends_value { known + tail } else { come + more.max(come) };
+        let (_, guess) = self.parser.extent();
+        let room = if ends_value {
+            known + if guess > known { known / TAIL_PART } else { 0 }
+        } else {
+            // For all its strings at once: each time that it grows, what has come is there twice.
+            guess.saturating_add(guess / GUESS_PART).min(GROWTH * come).max(come + more.max(come))
+        };
+        let twice = if self.place.client.has_flag(Flag::Inflow) { come } else { 0 };
+        let _scratch = Box::pin(Scratch::without_turn(&self.node, twice)).await;
         let old = std::mem::replace(&mut self.input, BytesMut::with_capacity(room));
         for chunk in old.chunks(READ_BYTES_MAX) {
             self.input.extend_from_slice(chunk);

@@ -10,6 +10,7 @@ pub mod socket;
 pub mod connection;
 mod large;
 pub mod intake;
+mod front;
 mod inflow;
 pub mod session;
 pub mod clients;

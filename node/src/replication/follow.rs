@@ -29,10 +29,12 @@ use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
-use crate::store::limit::{Arrivals, BRIM_LOOK, Coming, Inlet};
+use crate::store::limit::{Arrivals, BRIM_LOOK, Coming, Inlet, Scratch};
 use crate::store::row::AT_ONCE;
 use crate::store::{Garbage, Partition, Source, Store, near};
 
+/// Short items take up to about so many times as much in the store as in a message.
+const STORED_TIMES: usize = 2;
 /// How long a replica waits for its map to reach a frame's epoch: several elections.
 const MAP_WAIT: Duration = Duration::from_secs(3);
 /// How often a replica that is busy with a frame, or waits for the map that the frame names, says that it is there.
@@ -262,11 +264,15 @@ async fn apply_frame(
             view = view_of(node, message.era).await?;
         }
         let is_large = before - input.len() > PIECE_BYTES;
+        let mut _scratch = Scratch::default();
         if is_large {
             let ranges: Vec<_> = replica::strings(&message)
                 .into_iter()
                 .filter_map(|string| source.position(string).map(|at| at..at + string.len()))
                 .collect();
+            if !ranges.iter().any(|range| Source::shares(range.len(), body.len())) {
+                _scratch = Scratch::without_turn(node, STORED_TIMES * (before - input.len())).await;
+            }
             source.copy_out(ranges.into_iter()).await;
         }
         let (store, id) = (node.store(), message.partition);

@@ -5,8 +5,8 @@
 //! functions there are (`functions`).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ pub const SCRIPT_BYTES_MAX: usize = 4 << 20;
 const KEPT_BYTES_MAX: usize = 64 << 20;
 /// The same, however small a memory limit is: the scripts of some frameworks.
 const KEPT_BYTES_MIN: usize = 2 << 20;
+/// Between scripts, an interpreter may have garbage of this part of what sources may take.
+const GARBAGE_PART: usize = 8;
 /// What a script takes beside its source, about, bytes.
 const BESIDE_BYTES: usize = 128;
 /// Scripts that are kept.
@@ -77,6 +79,8 @@ pub fn parse_hex(text: &[u8]) -> Option<Digest> {
 /// What a node knows of scripts. Shared by all threads; the lock is held for a lookup.
 pub struct Scripts {
     kept: Mutex<Kept>,
+    /// Of each interpreter.
+    garbage_bytes_max: AtomicUsize,
     time_limit_ms: AtomicU64,
     /// Scripts, and functions, that run now.
     running: [AtomicU64; 2],
@@ -146,6 +150,7 @@ impl Default for Scripts {
     fn default() -> Self {
         Self {
             kept: Mutex::new(Kept::within(KEPT_BYTES_MAX)),
+            garbage_bytes_max: AtomicUsize::new(usize::MAX),
             time_limit_ms: AtomicU64::new(TIME_LIMIT.as_millis() as u64),
             running: Default::default(),
             begun: [const { AtomicU64::new(0) }; THREADS],
@@ -194,6 +199,12 @@ impl Scripts {
         let mut kept = self.kept();
         kept.room_bytes = bytes.clamp(KEPT_BYTES_MIN, KEPT_BYTES_MAX);
         kept.shrink();
+        self.garbage_bytes_max.store(bytes.max(KEPT_BYTES_MIN) / GARBAGE_PART, Relaxed);
+    }
+
+    /// By so many bytes an interpreter may have grown after a script before its garbage is collected.
+    pub(super) fn garbage_bytes_max(&self) -> usize {
+        self.garbage_bytes_max.load(Relaxed)
     }
 
     /// Forgets all.

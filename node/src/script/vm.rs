@@ -96,6 +96,8 @@ struct Vm {
     run: Function,
     compiled: HashMap<Digest, Function>,
     compiled_bytes: usize,
+    /// The least that it has held after a script since its garbage was last collected, bytes.
+    live_bytes: usize,
     functions: Room,
     watch: Rc<Watch>,
 }
@@ -138,6 +140,7 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         let outcome = vm.run(commands, &vm.run, &function, [&script.keys, &script.arguments]);
         let replied = vm.reply(outcome, call, || hex(&script.digest), CHUNK_NAME);
         scripts.reputation.note(Name::of_script(&script.digest), vm.watch.work(), call.effects.are_lengthy);
+        vm.tidy(&scripts);
         replied
     });
     if let Err(text) = outcome {
@@ -170,6 +173,7 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
             vm.watch.work(),
             call.effects.are_lengthy,
         );
+        vm.tidy(&scripts);
         replied
     });
     if let Err(text) = outcome {
@@ -208,8 +212,7 @@ fn with_vm<R>(work: impl FnOnce(&mut Vm) -> Result<R, String>) -> Result<R, Stri
         let vm = ready(place)?;
         let outcome = work(vm);
         let stopped = vm.watch.take_stopped();
-        let kept = if worker().is_some() { MEMORY_KEPT } else { MEMORY_KEPT_ASIDE };
-        if stopped.is_some() || vm.lua.used_memory() > kept {
+        if stopped.is_some() || vm.lua.used_memory() > kept_bytes_max() {
             *place = None;
         }
         match stopped {
@@ -217,6 +220,10 @@ fn with_vm<R>(work: impl FnOnce(&mut Vm) -> Result<R, String>) -> Result<R, Stri
             None => outcome,
         }
     })
+}
+
+fn kept_bytes_max() -> usize {
+    if worker().is_some() { MEMORY_KEPT } else { MEMORY_KEPT_ASIDE }
 }
 
 fn ready(place: &mut Option<Vm>) -> Result<&mut Vm, String> {
@@ -246,7 +253,18 @@ impl Vm {
             call: room.raw_get("call")?,
             compiled: HashMap::new(),
         };
-        Ok(Self { lua, run, compiled: HashMap::new(), compiled_bytes: 0, functions, watch })
+        Ok(Self { lua, run, compiled: HashMap::new(), compiled_bytes: 0, live_bytes: 0, functions, watch })
+    }
+
+    /// Collects garbage if there is much for a node with a memory limit: Lua would leave it until the next script has made
+    /// as much again. Also more than is live has to have come, so that this takes no longer than making it did.
+    fn tidy(&mut self, scripts: &Scripts) {
+        let used = self.lua.used_memory();
+        self.live_bytes = self.live_bytes.min(used);
+        let is_much = used - self.live_bytes > scripts.garbage_bytes_max().max(self.live_bytes);
+        if is_much && used <= kept_bytes_max() && self.lua.gc_collect().is_ok() {
+            self.live_bytes = self.lua.used_memory();
+        }
     }
 
     fn compile(&mut self, digest: Digest, body: &[u8]) -> Result<Function, String> {

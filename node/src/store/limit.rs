@@ -2,13 +2,14 @@
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
-//! node (`here`) and on those that have copies (`peers`), values on their way (`coming`), who gives how much (`shares`), making it
-//! (`evictor`), which keys go (`evict`), writes that bring more than they tell (`surplus`).
+//! node (`here`) and on those that have copies (`peers`), values on their way (`coming`) and copies of them (`scratch`),
+//! who gives how much (`shares`), making it (`evictor`), which keys go (`evict`, `pins`), writes that bring more than they tell
+//! (`surplus`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
 //! least of the last looks, so that buffers that come and go push no data out. They have the tenth above the limit; where
-//! that is too little, the rest is reserved below it. Only for a large value that is on its way to the store do keys go
+//! that is too little, the rest is reserved below it. Only for a large write that is on its way to the store do keys go
 //! ahead. A limit that is too small for the node itself cannot be kept anyway, and leaves room for data.
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
@@ -21,7 +22,9 @@ mod evictor;
 mod here;
 mod pages;
 mod peers;
+mod pins;
 mod ration;
+mod scratch;
 mod shares;
 mod surplus;
 mod swell;
@@ -44,7 +47,11 @@ pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
 pub use self::pages::choose_pages;
 use self::peers::Peers;
+pub use self::pins::Pin;
+use self::pins::Pins;
 use self::ration::Ration;
+pub use self::scratch::Scratch;
+use self::scratch::Scratches;
 use self::shares::Shares;
 use self::surplus::Surplus;
 use self::swell::Swell;
@@ -84,8 +91,10 @@ const LOSS_STEP: u64 = 8;
 
 /// Above the limit by this part of it, nothing is written but by those who make room.
 const OVER_MAX: u64 = 32;
-/// For no more than this part of what the limit leaves for data is room made ahead.
-const COMING_PART: u64 = 2;
+/// This part of what the limit leaves for data stays, however much is on its way.
+const STAYING_PART: u64 = 4;
+/// A result is there so many times: as it is made, in the store, and on its way to the copies.
+const RESULT_COPIES: usize = 3;
 /// The part of the limit that primaries are asked for at once. Several may hear it, so what goes may be more.
 const ASKED_PART: u64 = 256;
 /// Or this part of what is too much, if that is more, as when the limit was lowered.
@@ -113,14 +122,19 @@ pub struct Limit {
     /// Bytes that have come of those from other nodes.
     arrived: AtomicU64,
     brim: Brim,
+    scratches: Scratches,
     swell: Swell,
     ration: Ration,
     shares: ArcSwap<Shares>,
     here: Here,
     /// Nodes that have copies, and too little room for them.
     pub peers: Peers,
+    /// Keys that must not go now.
+    pub pins: Pins,
     /// What commands write beyond their requests.
     pub surplus: Surplus,
+    /// The same of lengthy ones alone.
+    pub lengthy_surplus: Surplus,
 }
 
 /// Whether there is room for what a command writes.
@@ -173,12 +187,15 @@ impl Limit {
             coming: AtomicU64::new(0),
             arrived: AtomicU64::new(0),
             brim: Brim::default(),
+            scratches: Scratches::default(),
             swell: Swell::default(),
             ration: Ration::new(),
             shares: ArcSwap::default(),
             here: Here::new(),
             peers: Peers::default(),
-            surplus: Surplus::new(),
+            pins: Pins::default(),
+            surplus: Surplus::new(surplus::LIMIT_PART),
+            lengthy_surplus: Surplus::new(surplus::LENGTHY_LIMIT_PART),
         }
     }
 
@@ -292,10 +309,18 @@ impl Node {
         }
         let coming = match self.limit.coming.load(Relaxed) {
             0 => 0,
-            coming => coming.min(limit.saturating_sub(self.limit.used(0, limit)) / COMING_PART),
+            // Where no key may go, nothing could be done ahead.
+            _ if self.policy().is_none() => 0,
+            coming => coming.min(self.room_for_data() / STAYING_PART * (STAYING_PART - 1)),
         };
         let bytes = (self.used_memory() + coming + more as u64).saturating_sub(limit);
         (bytes > 0).then_some(Excess { bytes, limit })
+    }
+
+    /// What a limit leaves for data, bytes.
+    fn room_for_data(&self) -> u64 {
+        let limit = self.live.maxmemory();
+        limit.saturating_sub(self.limit.used(0, limit))
     }
 
     /// Bytes for which there is room, or may be made.
@@ -303,7 +328,7 @@ impl Node {
     pub fn room_at_most(&self) -> u64 {
         match (self.live.maxmemory(), self.policy()) {
             (0, _) => u64::MAX,
-            (limit, Some(policy)) if !policy.is_volatile => limit.saturating_sub(self.limit.used(0, limit)),
+            (_, Some(policy)) if !policy.is_volatile => self.room_for_data(),
             (limit, _) => limit.saturating_sub(self.used_memory()).max(limit / OVER_MAX),
         }
     }
@@ -331,6 +356,17 @@ impl Node {
     pub fn surplus_of(&self, id: CommandId) -> usize {
         let bytes = self.limit.surplus.expected(id, self.live.maxmemory());
         if bytes > 0 && self.policy().is_some() { bytes } else { 0 }
+    }
+
+    /// Bytes that such a lengthy command is taken to need for its result, by the last ones. Only where any key may go.
+    #[must_use]
+    pub fn scratch_of(&self, id: CommandId) -> usize {
+        let may_guess = self.policy().is_some_and(|policy| !policy.is_volatile);
+        if may_guess {
+            RESULT_COPIES * self.limit.lengthy_surplus.expected(id, self.live.maxmemory())
+        } else {
+            0
+        }
     }
 
     /// Makes room for a command that brings so many bytes, if there is none: for a bounded time. To be called without

@@ -68,8 +68,14 @@ impl Source {
         &self.buffer
     }
 
+    /// Is a string of this length kept in the buffer in which it came, which has so much `room`? Both are bytes.
+    #[must_use]
+    pub fn shares(length: usize, room: usize) -> bool {
+        length >= HELD_BYTES_MIN && length + length / REST_PART >= room
+    }
+
     fn may_share(&self, length: usize) -> bool {
-        length >= HELD_BYTES_MIN && length + length / REST_PART >= self.room
+        Self::shares(length, self.room)
     }
 
     /// Copies the long strings among `ranges` that may not share the buffer; other tasks get their turn meanwhile.

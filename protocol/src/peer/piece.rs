@@ -13,6 +13,8 @@ use bytes::{Buf, Bytes, BytesMut};
 
 /// The kind of a frame that is a piece of another one.
 pub const PIECE: u8 = 255;
+/// The kind of what is left of a frame that was [skipped](Assembly::skip). No frame that is sent can have it.
+pub const SKIPPED: u8 = PIECE;
 /// Bytes of one piece, and the longest body of a frame that is not cut: a fraction of a millisecond of copying,
 /// checking and sending, and far above the cost of a system call.
 pub const PIECE_BYTES: usize = 256 << 10;
@@ -60,7 +62,11 @@ pub fn head(stream: u8, kind: u8, total: u32, offset: u32) -> [u8; HEAD_BYTES] {
 struct Partial {
     kind: u8,
     total: usize,
+    /// Bytes that have come.
+    come: usize,
+    /// All of them; its first few, if it is skipped.
     body: BytesMut,
+    is_skipped: bool,
 }
 
 /// What is known of a frame that is not whole yet.
@@ -72,6 +78,12 @@ pub struct Begun<'a> {
     pub total: usize,
     /// What has come of them.
     pub front: &'a [u8],
+}
+
+impl Partial {
+    fn begun(&self) -> Begun<'_> {
+        Begun { kind: self.kind, total: self.total, front: &self.body }
+    }
 }
 
 /// The frames of one connection that are under way.
@@ -87,9 +99,19 @@ impl Assembly {
         self.streams.iter().all(Option::is_none)
     }
 
-    /// The frames under way.
+    /// The frames under way, unless they are skipped.
     pub fn begun(&self) -> impl Iterator<Item = Begun<'_>> {
-        self.streams.iter().flatten().map(|it| Begun { kind: it.kind, total: it.total, front: &it.body })
+        self.streams.iter().flatten().filter(|it| !it.is_skipped).map(Partial::begun)
+    }
+
+    /// Keeps no more than `kept` bytes of one frame under way: of those that are `meant`, the one of which least has come.
+    /// These are given at its end, as a frame of the kind [`SKIPPED`].
+    pub fn skip(&mut self, kept: usize, meant: impl Fn(&Begun<'_>) -> bool) {
+        let partials = self.streams.iter_mut().flatten().filter(|it| !it.is_skipped && meant(&it.begun()));
+        if let Some(partial) = partials.min_by_key(|it| it.come) {
+            partial.body = BytesMut::from(&partial.body[..kept.min(partial.come)]);
+            partial.is_skipped = true;
+        }
     }
 
     /// Takes a piece; gives the frame's kind and body if it was the last. All frames under way have at most
@@ -110,29 +132,29 @@ impl Assembly {
         }
         let out_of_place = PieceError::OutOfPlace { stream, offset };
         let partial = match slot {
-            Some(partial)
-                if offset == partial.body.len() && (kind, total) == (partial.kind, partial.total) =>
-            {
-                partial
-            }
+            Some(partial) if (offset, kind, total) == (partial.come, partial.kind, partial.total) => partial,
             None if offset == 0 => {
                 let length = under_way + total;
                 if length > limit {
                     return Err(PieceError::OverLimit { length, limit });
                 }
                 // The room is taken at once, so that it is never copied; the system gives memory as it is filled.
-                slot.insert(Partial { kind, total, body: BytesMut::with_capacity(total) })
+                let body = BytesMut::with_capacity(total);
+                slot.insert(Partial { kind, total, come: 0, body, is_skipped: false })
             }
             Some(_) | None => return Err(out_of_place),
         };
-        if piece.len() > partial.total - partial.body.len() {
+        if piece.len() > partial.total - partial.come {
             return Err(out_of_place);
         }
-        partial.body.extend_from_slice(piece);
-        if partial.body.len() < partial.total {
+        partial.come += piece.len();
+        if !partial.is_skipped {
+            partial.body.extend_from_slice(piece);
+        }
+        if partial.come < partial.total {
             return Ok(None);
         }
-        Ok(slot.take().map(|partial| (partial.kind, partial.body.freeze())))
+        Ok(slot.take().map(|it| (if it.is_skipped { SKIPPED } else { it.kind }, it.body.freeze())))
     }
 }
 
@@ -195,6 +217,19 @@ mod tests {
                 prop_assert!(taken <= 100);
             }
         }
+    }
+
+    #[test]
+    fn of_a_frame_that_is_skipped_the_front_is_given_at_its_end() {
+        let mut assembly = Assembly::default();
+        for (stream, kind, bytes) in [(0, 7, "abcde"), (1, 7, "1234"), (2, 8, "x")] {
+            assert_eq!(assembly.add(&piece(stream, kind, 6, 0, bytes.as_bytes()), 50), Ok(None));
+        }
+        assembly.skip(2, |begun| begun.kind == 7);
+        assert_eq!(assembly.begun().count(), 2);
+        assert_eq!(assembly.add(&piece(1, 7, 6, 4, b"5"), 50), Ok(None));
+        assert_eq!(assembly.add(&piece(1, 7, 6, 5, b"6"), 50), Ok(Some((SKIPPED, "12".into()))));
+        assert_eq!(assembly.add(&piece(0, 7, 6, 5, b"f"), 50), Ok(Some((7, "abcdef".into()))));
     }
 
     #[test]

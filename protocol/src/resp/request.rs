@@ -187,6 +187,20 @@ impl RequestParser {
         if let Stage::Body(length) = self.stage { length } else { 0 }
     }
 
+    /// After [`Parsed::Incomplete`] in a request that nobody will run: so many bytes at the front of `buffer` are done with.
+    /// Parsing goes on without them, to find the request's end; its arguments mean nothing then.
+    pub fn shed(&mut self, buffer: &[u8]) -> usize {
+        let mut bytes = std::mem::take(&mut self.position);
+        if let Stage::Body(length) = &mut self.stage {
+            let come = (buffer.len() - bytes).min(*length);
+            *length -= come;
+            bytes += come;
+        }
+        self.searched = self.searched.saturating_sub(bytes);
+        self.ranges.clear();
+        bytes
+    }
+
     /// Forgets the request that it is in: the next call begins anew, wherever the caller wants.
     pub fn restart(&mut self) {
         self.stage = Stage::Start;

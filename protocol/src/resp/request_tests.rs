@@ -33,6 +33,24 @@ fn a_million_arguments_in_reads_of_16_kib_cost_linear_work() {
 }
 
 #[test]
+fn a_request_that_is_shed_ends_where_it_would_have_and_little_of_it_is_held() {
+    let request = array(30, b"\r\n$3\r\n*1\r\n$4\r\nQUIT\r\n");
+    let bytes = [&request[..], b"PING\r\n"].concat();
+    for piece in 1..70 {
+        let (mut parser, mut start, mut end) = (RequestParser::default(), 0, piece);
+        let consumed = loop {
+            match parser.parse(&bytes[start..end]).unwrap() {
+                Parsed::Incomplete => start += parser.shed(&bytes[start..end]),
+                Parsed::Request { consumed } | Parsed::Empty { consumed } => break consumed,
+            }
+            assert!(end - start < 5, "no more than a header");
+            end = bytes.len().min(end + piece);
+        };
+        assert_eq!(start + consumed, request.len());
+    }
+}
+
+#[test]
 fn a_long_line_byte_by_byte_costs_linear_work() {
     let mut line = vec![b'a'; 60_000];
     line.push(b'\n');

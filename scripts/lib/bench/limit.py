@@ -11,7 +11,7 @@ import json
 import statistics
 
 from bench.report import Report
-from bench.servers import fields_of
+from bench.servers import fields_of, forget_peak
 
 CASES = ("alone", "three", "copies", "join", "drain")
 SIZES = ("100", "50000..200000", "100", "3000..7000", "20", "1000000")
@@ -95,9 +95,3 @@ def least_share(server):
     # Some are of a kind only while they move.
     means = [statistics.fmean(kind) for kind in kinds.values() if len(kind) > SLOTS // 20]
     return min(means) / statistics.fmean(means)
-
-
-def forget_peak(pid):
-    """The most that a process had resident is what it has now (proc_pid_clear_refs(5))."""
-    with open(f"/proc/{pid}/clear_refs", "w") as file:
-        file.write("5")

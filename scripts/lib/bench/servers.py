@@ -72,6 +72,12 @@ def anonymous_bytes(status):
     return next(int(line.split()[1]) << 10 for line in status.splitlines() if line.startswith("RssAnon:"))
 
 
+def forget_peak(pid):
+    """The most that a process had resident is what it has now (proc_pid_clear_refs(5))."""
+    with open(f"/proc/{pid}/clear_refs", "w") as file:
+        file.write("5")
+
+
 def fields_of(info):
     """Lines `name:value` as a dict."""
     text = info.decode() if isinstance(info, bytes) else info

@@ -267,7 +267,8 @@ fn a_long_write_that_stops_on_its_way_keeps_no_room() {
 /// By how many MiB the most that a full node has had resident rises, when a key with this primary gets 64 MiB.
 fn resident_for_a_value_through_the_other_node(primary: usize) -> u64 {
     let _alone = alone();
-    let cluster = Cluster::start_with(2, &["--maxmemory-policy", "allkeys-lru", "--replication", "2"]);
+    // The value must stay: as its primary's only key, it would go for the few bytes that a full replica asks for.
+    let cluster = Cluster::start_with(2, &["--maxmemory-policy", "volatile-lru", "--replication", "2"]);
     let keys_of = |node| {
         let cluster = &cluster;
         (0..).map(|number| format!("k:{number}")).filter(move |key| cluster.primary_of(key) == node)
@@ -276,7 +277,9 @@ fn resident_for_a_value_through_the_other_node(primary: usize) -> u64 {
     assert!(full.call("CONFIG SET maxmemory 256mb").expect("CONFIG").is_ok());
     let value = vec![b'v'; 64 << 20];
     for key in keys_of(1).skip(1).take(300) {
-        assert!(full.call_bytes(&[b"SET", key.as_bytes(), &value[..900_000]]).expect("SET").is_ok());
+        assert!(
+            full.call_bytes(&[b"SETEX", key.as_bytes(), b"900", &value[..900_000]]).expect("SET").is_ok()
+        );
     }
     assert!(full.figure("evicted_keys") > 0);
     let (before, key) = (full.figure("used_memory_rss_peak"), keys_of(primary).next().expect("a key"));

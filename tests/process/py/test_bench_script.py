@@ -130,6 +130,10 @@ class Runs(unittest.TestCase):
         _, told = self.script("limit", "--times", 0.01, "--sizes", 1000, "2000..9000", "--cases", "alone", "copies", "join")
         self.assertEqual([row[-1] for row in told["tables"][0]["rows"]], [0] * 6)
 
+    def test_writes(self):
+        _, told = self.script("writes", "--limit", 64, "--sizes", 1, "--connections", 2, "--times", 0.01, "--manners", "multi", "union")
+        self.assertEqual([row[2:] for row in told["tables"][0]["rows"]], [[0, 0]] * 2)
+
     def test_hits(self):
         with tempfile.NamedTemporaryFile("w") as trace:
             print(*[*range(1000)] * 4, sep="\n", file=trace, flush=True)

@@ -50,13 +50,18 @@ struct Queue {
     bulks: Bulks,
     bytes: usize,
     has_failed: bool,
+    /// A command may need more memory.
+    may_add: bool,
 }
 
 /// The command writes, or runs a script, which may.
 #[must_use]
 pub fn may_write(spec: &CommandSpec) -> bool {
-    spec.flags.contains(Flags::WRITE)
-        || matches!(spec.id, CommandId::Eval | CommandId::EvalSha | CommandId::FCall)
+    spec.flags.contains(Flags::WRITE) || is_script(spec)
+}
+
+fn is_script(spec: &CommandSpec) -> bool {
+    matches!(spec.id, CommandId::Eval | CommandId::EvalSha | CommandId::FCall)
 }
 
 /// One queued command.
@@ -139,8 +144,10 @@ impl Transaction {
         if queue.commands.len() >= COMMANDS_MAX || queue.bytes + bytes > BYTES_MAX {
             return Err(TOO_LARGE);
         }
-        queue.bytes += bytes;
-        let bulks = queue.bulks.push(args, source);
+        // What will never run is not kept.
+        let bulks = if queue.has_failed { 0..0 } else { queue.bulks.push(args, source) };
+        queue.bytes += if queue.has_failed { 0 } else { bytes };
+        queue.may_add |= spec.flags.contains(Flags::DENYOOM) || is_script(spec);
         queue.commands.push(Queued { spec, arguments: args.len(), bulks, slot, is_split });
         Ok(())
     }
@@ -172,6 +179,18 @@ impl Transaction {
         let queue = self.queue.as_ref();
         let bytes = queue.map_or(0, |queue| queue.bytes) + self.watched_bytes;
         (queue.map(|queue| queue.commands.len()), self.watched.len(), bytes)
+    }
+
+    /// Bytes of the queued commands, if they may need more memory when they run; else 0.
+    #[must_use]
+    pub fn added_bytes(&self) -> usize {
+        self.queue.as_ref().filter(|queue| queue.may_add && !queue.has_failed).map_or(0, |queue| queue.bytes)
+    }
+
+    /// The text of the error reply for a command of so many bytes, if it surely does not fit.
+    #[must_use]
+    pub fn refusal(&self, bytes: usize) -> Option<&'static str> {
+        self.queue.as_ref().filter(|queue| queue.bytes + bytes > BYTES_MAX).map(|_| TOO_LARGE)
     }
 
     /// A queued command writes, or may.

@@ -2,26 +2,50 @@
 //!
 //! For: standing in line before more of it is read, and only once there is more: a silent client would hold up the line, and
 //! `hoard` would not see that it has stalled.
-//! Then waiting for room, if it is a large write.
+//! Then waiting for room, if it is a large write, or skipping it if there will be none. A transaction is one request here.
 //! Not here: the rules of the line (`intake`) and of that room (`inflow`), all other reading (`talk`).
 
 use std::io;
 
 use bytes::BytesMut;
+use korum_protocol::command::{CommandId, CommandSpec};
 
 use super::Connection;
 use super::talk::{Heard, rest_until};
 use crate::net::client::Rest;
-use crate::net::inflow::{Inflow, write_named};
-use crate::net::intake::{LONG_REQUEST_BYTES, Turn};
+use crate::net::front::{Write, scratch_of_transaction};
+use crate::net::inflow::{Inflow, scratch_for};
+use crate::net::intake::{LIMIT_PART, LONG_REQUEST_BYTES, Turn};
 use crate::net::large::LARGE_REQUEST_BYTES;
+use crate::store::limit::{OUT_OF_MEMORY, Scratch};
+
+/// The answer to a request that is not run.
+#[derive(Clone, Copy)]
+pub(in crate::net) struct Refusal {
+    pub spec: &'static CommandSpec,
+    /// The text of the error reply.
+    pub why: &'static str,
+}
 
 impl Connection {
     /// Is a request under way for which there is a line? Who has not logged in gets no place there.
     pub(super) fn is_in_long_request(&self) -> bool {
-        self.parser.extent().0 > LONG_REQUEST_BYTES
+        self.extent().0 > LONG_REQUEST_BYTES
             && self.node.live.maxmemory() > 0
             && self.session.authenticated
+            && self.skipped.is_none()
+    }
+
+    /// What a transaction has queued, if it is a large write under a memory limit; else 0.
+    pub(in crate::net) fn queued_bytes(&self) -> usize {
+        let bytes = self.session.transaction.added_bytes();
+        if bytes >= LARGE_REQUEST_BYTES && self.node.live.maxmemory() > 0 { bytes } else { 0 }
+    }
+
+    /// As that of the parser, with what such a transaction has queued.
+    fn extent(&self) -> (usize, usize) {
+        let ((known, guess), queued) = (self.parser.extent(), self.queued_bytes());
+        (known + queued, guess.saturating_add(queued))
     }
 
     /// As [`Self::listen`], behind those whose turn comes first.
@@ -44,7 +68,10 @@ impl Connection {
         if self.place.client.is_killed() {
             return Ok(Heard::Wake);
         }
-        self.note_inflow();
+        match self.early_refusal().await {
+            Some(refusal) => self.skip(refusal),
+            None => self.note_inflow(),
+        }
         let Some(mut turn) = self.turn.take() else { return self.listen().await };
         let mut inflow = self.inflow.take();
         if let Some(inflow) = &inflow
@@ -58,26 +85,97 @@ impl Connection {
         heard
     }
 
-    /// The request under way has been answered, or may wait for any time.
+    /// The request under way has been answered. A large transaction keeps its turn until it ends.
+    pub(super) fn end_request(&mut self) {
+        if self.queued_bytes() == 0 {
+            self.end_turn();
+        }
+    }
+
+    /// The connection may wait for any time, or has nothing under way.
     pub(super) fn end_turn(&mut self) {
         (self.turn, self.inflow) = (None, None);
     }
 
-    /// What has come of a large write counts from its first turn on.
-    fn note_inflow(&mut self) {
-        if self.turn.is_some() {
-            self.inflow = self.inflow.take().or_else(|| self.new_inflow());
-            self.inflow.iter_mut().for_each(|inflow| inflow.note(self.input.len(), self.turn.as_ref()));
-        }
+    /// Is it the `EXEC` of a transaction for which room has to be made first?
+    pub(super) fn is_large_exec(&self, spec: &CommandSpec) -> bool {
+        spec.id == CommandId::Exec && self.queued_bytes() > 0
     }
 
-    /// Of the request under way, if it is a large write. One that will be refused pushes nothing out.
-    fn new_inflow(&self) -> Option<Inflow> {
-        let (known, _) = self.parser.extent();
-        let may_stay = known >= LARGE_REQUEST_BYTES && known as u64 <= self.node.room_at_most();
-        let is_allowed = |spec| self.session.user().rules.allow_command(spec);
-        (may_stay && write_named(&self.input).is_some_and(is_allowed))
-            .then(|| Inflow::new(&self.node, &self.place.client))
+    /// Waits for what a request that is whole takes while it runs, here unless it `is_passed_on`. From now on it makes room
+    /// for its own bytes itself.
+    ///
+    /// # Errors
+    /// With the text of the error reply, if there will be no such room.
+    pub(in crate::net) async fn scratch(
+        &mut self,
+        spec: &CommandSpec,
+        request: &[u8],
+        is_passed_on: impl FnOnce() -> bool,
+    ) -> Result<Scratch, &'static str> {
+        if self.session.transaction.queues(spec) {
+            return Ok(Scratch::default());
+        }
+        self.inflow.iter_mut().for_each(|inflow| inflow.note(0, None));
+        let (queued, bytes) = (self.queued_bytes(), request.len());
+        if self.is_large_exec(spec) {
+            return Scratch::for_request(&self.node, queued, scratch_of_transaction(queued)).await;
+        }
+        let Some(write) = Write::named(request).filter(|_| self.node.live.maxmemory() > 0) else {
+            return Ok(Scratch::default());
+        };
+        let scratch = if is_passed_on() { write.scratch_of_passing(bytes) } else { write.scratch(bytes) };
+        scratch_for(&self.node, write, bytes, scratch).await
+    }
+
+    /// Of the write under way, if there will be no room for it. That is not asked while it is within the budget of
+    /// requests, and before any key goes for it.
+    async fn early_refusal(&mut self) -> Option<Refusal> {
+        let (inflow, write) = (self.inflow.as_ref()?, self.allowed_write()?);
+        let ((known, _), (all, _)) = (self.parser.extent(), self.extent());
+        if known == 0 || self.input.len() as u64 <= self.node.live.maxmemory() / LIMIT_PART {
+            return None;
+        }
+        let scratch = match self.session.transaction.is_open() {
+            true => scratch_of_transaction(all),
+            false if write.may_be_sliced() => 0,
+            false => write.scratch(known),
+        };
+        let why =
+            self.session.transaction.refusal(known).or_else(|| Scratch::refusal(&self.node, all, scratch));
+        let why = match why {
+            Some(why) => why,
+            None if inflow.may_grow_to(all).await => return None,
+            None => OUT_OF_MEMORY,
+        };
+        Some(Refusal { spec: write.spec, why })
+    }
+
+    /// Nothing is kept of the request under way; it is refused at its end.
+    fn skip(&mut self, refusal: Refusal) {
+        let come = std::mem::take(&mut self.input).freeze();
+        self.input = BytesMut::from(&come[self.parser.shed(&come)..]);
+        self.node.discard([come].into_iter().collect());
+        self.place.client.set_buffers(self.input.len(), 0);
+        self.skipped = Some(refusal);
+        self.end_turn();
+    }
+
+    /// What has come of a large write counts from its first turn on. One that its user may not send pushes nothing out.
+    fn note_inflow(&mut self) {
+        if self.turn.is_none() {
+            return;
+        }
+        let (queued, is_write) = (self.queued_bytes(), self.allowed_write().is_some());
+        if self.inflow.is_none() && (queued > 0 || is_write && self.extent().0 >= LARGE_REQUEST_BYTES) {
+            self.inflow = Some(Inflow::new(&self.node, &self.place.client));
+        }
+        let come = queued + if is_write { self.input.len() } else { 0 };
+        self.inflow.iter_mut().for_each(|inflow| inflow.note(come, self.turn.as_ref()));
+    }
+
+    fn allowed_write(&self) -> Option<Write> {
+        Write::named(&self.input).filter(|write| self.session.user().rules.allow_command(write.spec))
     }
 
     async fn listen_without_reading(&mut self) -> io::Result<Heard> {
@@ -86,13 +184,13 @@ impl Connection {
     }
 
     fn needs_turn(&self) -> bool {
-        let (known, _) = self.parser.extent();
+        let (known, _) = self.extent();
         self.is_in_long_request() && self.turn.as_ref().is_none_or(|turn| turn.has_to_wait(known))
     }
 
     /// False if it has left the line since something else is to be done.
     async fn stand_in_line(&mut self) -> bool {
-        let ((_, bytes), limit) = (self.parser.extent(), self.node.live.maxmemory());
+        let ((_, bytes), limit) = (self.extent(), self.node.live.maxmemory());
         if self.input.len() <= 2 * LONG_REQUEST_BYTES {
             // Hundreds may wait: none holds more than it has sent.
             self.input = BytesMut::from(&self.input[..]);

@@ -6,13 +6,14 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Buf;
 use korum_protocol::command::resolve::find;
 use korum_protocol::command::{CommandId, CommandSpec, ResolveError, resolve};
 use korum_protocol::map::{PartitionId, View};
-use korum_protocol::resp::{Args, ReplyWriter};
+use korum_protocol::resp::{Args, Parsed, ReplyWriter, RequestError};
 
 use super::relay::{Relay, Written};
-use super::{After, Connection, Taken, waits_for_others};
+use super::{After, Connection, Refusal, Taken, waits_for_others};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
@@ -90,6 +91,9 @@ impl Connection {
     /// Runs what is in the input buffer, as far as it goes at once. `began`: a look at the clock a moment ago.
     pub(super) fn take_batch(&mut self, began: Tick) -> Taken {
         self.batch.begin_at(&self.node, began);
+        if let Some(refusal) = self.skipped {
+            return self.take_skipped(refusal, began);
+        }
         // One that sends its request byte by byte is silent.
         let has_come = self.input.len();
         if has_come >= self.heard_bytes + DRIP_BYTES {
@@ -151,9 +155,7 @@ impl Connection {
                 }
                 Next::Incomplete => break,
                 Next::Invalid(error) => {
-                    self.batch.open(start..start, caller);
-                    self.batch.reply(caller.version).error_bytes(&error.reply());
-                    self.end_command();
+                    self.reject(start, &error, caller);
                     after = After::Close;
                     break;
                 }
@@ -202,6 +204,57 @@ impl Connection {
         ahead.forget(&mut parser);
         (self.parser, self.input, self.ahead) = (parser, input, ahead);
         Taken { consumed: start, after, done_at: now }
+    }
+
+    /// Drops what has come of a request for which there is no room, and refuses it at its end.
+    #[cold]
+    fn take_skipped(&mut self, refusal: Refusal, now: Tick) -> Taken {
+        if self.input.len() >= DRIP_BYTES {
+            self.place.client.heard(now);
+        }
+        let (consumed, after) = match self.parser.parse(&self.input) {
+            Ok(Parsed::Incomplete) => {
+                self.input.advance(self.parser.shed(&self.input));
+                return Taken { consumed: 0, after: After::Continue, done_at: now };
+            }
+            Ok(Parsed::Request { consumed } | Parsed::Empty { consumed }) => {
+                self.refuse_unseen(refusal);
+                (consumed, After::Continue)
+            }
+            Err(error) => {
+                self.reject(0, &error, self.session.caller(self.node.config().cluster.consistency));
+                (0, After::Close)
+            }
+        };
+        self.skipped = None;
+        Taken { consumed, after, done_at: now }
+    }
+
+    /// Answers bytes that are no request, from `start` on.
+    fn reject(&mut self, start: usize, error: &RequestError, caller: Caller) {
+        self.batch.open(start..start, caller);
+        self.batch.reply(caller.version).error_bytes(&error.reply());
+        self.end_command();
+    }
+
+    /// Refuses a command without a look at its arguments.
+    fn refuse_unseen(&mut self, Refusal { spec, why }: Refusal) {
+        let (name, caller) =
+            (0..spec.full_name.len(), self.session.caller(self.node.config().cluster.consistency));
+        self.refuse(
+            0..0,
+            &Args::new(spec.full_name.as_bytes(), std::slice::from_ref(&name)),
+            caller,
+            why.into(),
+        );
+        self.end_command();
+    }
+
+    /// The same, as a batch of its own, whose reply goes to the output buffer.
+    pub(in crate::net) async fn answer_refusal(&mut self, refusal: Refusal) {
+        self.batch.begin(&self.node);
+        self.refuse_unseen(refusal);
+        self.answer_batch(&[], self.node.clock().now()).await;
     }
 
     /// Runs one request of the batch, or leaves it for what comes after. `found`: its command, if that is known.
@@ -255,7 +308,11 @@ impl Connection {
             {
                 Fate::Left(After::Alone(spec, length))
             }
-            Ok(spec) if length >= LARGE_REQUEST_BYTES || self.stride.is_outrun(spec, args) => {
+            Ok(spec)
+                if length >= LARGE_REQUEST_BYTES
+                    || self.stride.is_outrun(spec, args)
+                    || self.is_large_exec(spec) =>
+            {
                 Fate::Left(After::Large(spec, length))
             }
             Ok(spec) => {

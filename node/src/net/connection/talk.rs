@@ -55,6 +55,9 @@ impl Connection {
         if self.write_at_once()? {
             return Ok(());
         }
+        if self.queued_bytes() > 0 {
+            self.step_aside();
+        }
         let bytes = self.output.len();
         self.place.client.set_buffers(self.input.len(), bytes);
         if self.output.is_flat() {
@@ -66,7 +69,13 @@ impl Connection {
         Ok(())
     }
 
-    /// The same, as far as the socket takes it without waiting; false if something is left.
+    /// The client may never read what is to be written: its long request holds nobody up meanwhile.
+    fn step_aside(&mut self) {
+        self.turn.iter_mut().for_each(Turn::give_way);
+        self.inflow = None;
+    }
+
+    /// As [`Self::write_out`], as far as the socket takes it without waiting; false if something is left.
     #[inline]
     pub(super) fn write_at_once(&mut self) -> io::Result<bool> {
         let bytes = self.output.len();
@@ -104,7 +113,8 @@ impl Connection {
     pub(super) fn is_at_rest(&self) -> bool {
         let client = &self.place.client;
         let is_needed = client.is_killed() || client.has_messages() || self.listens();
-        self.input.is_empty() && self.input.capacity() > 0 && self.turn.is_none() && !is_needed
+        let is_midway = self.turn.is_some() || self.skipped.is_some();
+        self.input.is_empty() && self.input.capacity() > 0 && !is_midway && !is_needed
     }
 
     /// Reads what has come to a connection that is at rest; if there is nothing, `bell` is woken when there is.
@@ -145,9 +155,7 @@ impl Connection {
         }
         loop {
             if self.place.client.has_messages() {
-                // It may never read them.
-                self.turn.iter_mut().for_each(Turn::give_way);
-                self.inflow = None;
+                self.step_aside();
                 Box::pin(self.write_messages()).await?;
             }
             if self.place.client.is_killed() {
@@ -170,7 +178,7 @@ impl Connection {
                 Heard::Bytes(count) => {
                     self.count_read(count);
                     self.turn.iter_mut().for_each(|turn| turn.has_read(count));
-                    if count > READ_BYTES {
+                    if count > READ_BYTES || self.skipped.is_some() {
                         tokio::task::yield_now().await;
                     }
                     return Ok(true);

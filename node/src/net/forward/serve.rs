@@ -8,15 +8,16 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use korum_protocol::command::{Flags, resolve};
 use korum_protocol::id::NodeId;
-use korum_protocol::peer::piece::{Begun, PIECE_BYTES, STREAMS_MAX};
+use korum_protocol::peer::piece::{Begun, PIECE_BYTES, SKIPPED, STREAMS_MAX};
 use korum_protocol::resp::request::{Parsed, RequestParser};
 use korum_protocol::rope::Rope;
 
 use super::super::ahead::short_requests;
-use super::super::inflow::write_named;
+use super::super::front::Write;
+use super::super::inflow::scratch_for;
 use super::super::measure::{Measure, note_late};
-use super::super::peer::{Cutter, FrameWriter, PeerConnection, PeerError, Tenure};
-use super::answers::encode_batch;
+use super::super::peer::{Cutter, Frame, FrameReader, FrameWriter, PeerConnection, PeerError, Tenure};
+use super::answers::{Answer, encode_answers, encode_batch};
 use super::waiting::Parkings;
 use super::{
     CANCEL, FRAME_BYTES, GLANCE, GOODBYE, REPLIES, REQUESTS, TOLD, WAITING, glance, write_or_add, write_piece,
@@ -27,7 +28,7 @@ use crate::dispatch::{Batch, Caller, publish, short, track};
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
-use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet};
+use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet, OUT_OF_MEMORY, Scratch};
 use crate::store::{Garbage, Source};
 
 /// Batches that one peer may have waiting here for acknowledgements.
@@ -60,8 +61,10 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
         loop {
             effort.rest().await;
             let frame = reader.buffered().map_err(|error| error.to_string())?;
-            let may_stay = |begun: &Begun<'_>| is_write(begun) && begun.total as u64 <= node.room_at_most();
-            arrivals.note(reader.begun().filter(may_stay));
+            while !arrivals.may_grow_to(bytes_of_writes(&reader)).await {
+                reader.skip(HEAD_BYTES, is_write);
+            }
+            arrivals.note(reader.begun().filter(is_write));
             let Some(frame) = frame else {
                 let are_held = arrivals.are_held();
                 let is_open = tokio::select! {
@@ -96,6 +99,14 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 }
                 _ => {}
             }
+            let mut scratch = match room_for(&node, &frame).await {
+                Ok(scratch) => scratch,
+                Err(why) => {
+                    node.discard([frame.body.clone()].into_iter().collect());
+                    replies.send(refusal(&frame.body, why)?).await.map_err(|error| error.to_string())?;
+                    continue;
+                }
+            };
             let mut batch = spare.take().unwrap_or_else(|| Batch::new(random()).within(tenure.clone()));
             let body = frame.body.clone();
             let patience = node.config().limits.patience(frame.body.len());
@@ -120,6 +131,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                     batch.take_turns(&node, &requests, patron).await;
                     batch.count_looks(&node);
                 }
+                scratch.give_way();
                 let deadline = node.clock().now() + patience;
                 batch.settle_forwarded(&node, deadline).await;
                 let whose = || ("forwarded".to_owned(), String::new());
@@ -129,7 +141,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                     // A receiver that is gone means that the connection is.
                     let _ = replies.send(body).await;
                 }
-                drop(permit);
+                drop((permit, scratch));
             });
         }
         drop((parkings, arrivals));
@@ -151,9 +163,34 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
     }
 }
 
-/// Is it a request for which room will be made?
+/// Is it a request for which room will be made? A frame that comes in pieces has a single one.
 fn is_write(begun: &Begun<'_>) -> bool {
-    begun.kind == REQUESTS && begun.front.get(HEAD_BYTES..).and_then(write_named).is_some()
+    begun.kind == REQUESTS && begun.front.get(HEAD_BYTES..).and_then(Write::named).is_some()
+}
+
+fn bytes_of_writes(reader: &FrameReader) -> usize {
+    reader.begun().filter(is_write).map(|begun| begun.total).sum()
+}
+
+/// What a frame of requests takes while it runs, or the error that it is answered.
+async fn room_for(node: &Arc<Node>, frame: &Frame) -> Result<Scratch, &'static str> {
+    let bytes = frame.body.len();
+    if frame.kind == SKIPPED {
+        Err(OUT_OF_MEMORY)
+    } else if bytes > PIECE_BYTES
+        && let Some(write) = Write::named(&frame.body[HEAD_BYTES..])
+    {
+        Box::pin(scratch_for(node, write, bytes, write.scratch(bytes))).await
+    } else {
+        Ok(Scratch::default())
+    }
+}
+
+/// The answer to a frame with a single request, which is not run.
+fn refusal(mut body: &[u8], why: &str) -> Result<Rope, String> {
+    let id = body.try_get_u64().map_err(|error| error.to_string())?;
+    let reply = Rope::from(format!("-{why}\r\n").as_bytes());
+    Ok(encode_answers(id, &[Answer::Reply(reply)]).swap_remove(0))
 }
 
 /// Ends with a goodbye when nobody can reply any more.

@@ -115,6 +115,11 @@ impl FrameReader {
         self.assembly.begun()
     }
 
+    /// As [`Assembly::skip`].
+    pub fn skip(&mut self, kept: usize, meant: impl Fn(&Begun<'_>) -> bool) {
+        self.assembly.skip(kept, meant);
+    }
+
     /// A frame that has already arrived, without waiting.
     ///
     /// # Errors

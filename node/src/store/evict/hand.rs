@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use rand::RngExt;
 use smallvec::SmallVec;
 
@@ -72,6 +73,8 @@ pub struct Hand {
     owed: f64,
     /// Of the segment that is visited.
     candidates: Vec<Candidate>,
+    /// Keys that do not go in the next visits.
+    pub spared: Vec<Bytes>,
     random: Random,
 }
 
@@ -89,6 +92,7 @@ impl Hand {
             census: Census::default(),
             owed: 0.0,
             candidates: Vec::new(),
+            spared: Vec::new(),
             random,
         }
     }
@@ -190,7 +194,7 @@ impl Hand {
                 self.census.count_stranger(idle_seconds);
                 heat = heat.older(usual.missed_rounds(idle_seconds));
             }
-            if wish.policy.lets_go(entry) {
+            if wish.policy.lets_go(entry) && !self.spared.iter().any(|key| key == entry.key()) {
                 let weight_max = if heat.is_fresh() { 1.0 } else { SIZE_WEIGHT_MAX };
                 let coldness = match wish.policy.order {
                     Order::Use => {

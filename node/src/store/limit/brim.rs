@@ -18,9 +18,9 @@ use crate::node::Node;
 /// Between two looks of whoever waits.
 pub const BRIM_LOOK: Duration = Duration::from_millis(2);
 /// No inlet is shut for longer at a time: then it is something else that takes the memory, or nothing may go.
-const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 /// For so long after that it stays open.
-const EXCUSE: Duration = Duration::from_secs(3);
+pub(super) const EXCUSE: Duration = Duration::from_secs(3);
 /// Somebody is taken to wait for so long after looking: several looks, also on a busy machine.
 const AWAITED: Duration = Duration::from_millis(30);
 
@@ -40,7 +40,7 @@ impl Inlet {
 
     /// What may be resident above a limit for this inlet, bytes: tenths of the room that buffers have. The rest is for
     /// the last piece at each inlet, and for what the sockets from primaries still hold when these are told to wait.
-    fn allowance(self, limit: u64) -> u64 {
+    pub(super) fn allowance(self, limit: u64) -> u64 {
         let tenths = match self {
             Self::Client => 5,
             Self::Forward => 6,
@@ -79,11 +79,16 @@ impl Brim {
 
     /// So many bytes are resident.
     pub(super) fn note(&self, node: &Node, resident: u64, now: Tick) {
+        self.note_over(self.over(node, resident), node.live.maxmemory(), now);
+    }
+
+    /// By how much so many resident bytes are above the limit, as far as waiting can mend it.
+    fn over(&self, node: &Node, resident: u64) -> u64 {
         let (data, limit) = (node.store().counted_bytes(), node.live.maxmemory());
         let taken = node.limit.used(data, limit) + resident;
         let explained = node.limit.used(data, 0) + self.excused.load(Relaxed);
         let may_wait = limit > 0 && node.policy().is_some();
-        self.note_over(if may_wait { taken.saturating_sub(explained + limit) } else { 0 }, limit, now);
+        if may_wait { taken.saturating_sub(explained).saturating_sub(limit) } else { 0 }
     }
 
     fn note_over(&self, bytes: u64, limit: u64, now: Tick) {
@@ -138,6 +143,17 @@ impl Node {
             self.limit.here.ask();
         }
         holds
+    }
+
+    /// Bytes that are missing for so many more to be resident. If there are any, what is too much goes for a moment.
+    pub(super) fn ask_for_resident(&self, bytes: usize) -> u64 {
+        let over = self.limit.brim.over(self, process::resident_bytes() + bytes as u64);
+        let missing = over.saturating_sub(Inlet::Forward.allowance(self.live.maxmemory()));
+        if missing > 0 {
+            self.limit.brim.awaited_until.store((self.clock().now() + AWAITED).0, Relaxed);
+            self.limit.here.ask();
+        }
+        missing
     }
 
     /// Are primaries to hold back the rest of the large copies that they have begun to send?

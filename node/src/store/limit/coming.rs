@@ -1,7 +1,7 @@
 //! Long values that are on their way to the store.
 //!
-//! For: making room while they arrive, and not only behind them. Of a copy, or a write that is forwarded, the sender has all
-//! and this node will keep it: it is data from its first piece on.
+//! For: making room while they arrive, and not only behind them, and knowing early that there will be none. Of a copy, or a
+//! write that is forwarded, the sender has all and this node will keep it: it is data from its first piece on.
 //! Not here: how much counts of a client's write, which may never be whole (`net::inflow`); waiting for the room (`brim`).
 
 use std::sync::Arc;
@@ -9,16 +9,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use korum_protocol::peer::piece::Begun;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::Inlet;
+use super::{BRIM_LOOK, Inlet, OUT_OF_MEMORY, Room};
 use crate::node::Node;
 
 /// Values of which nothing has come for so long do not count, until more comes: their sender may be gone.
 pub const LAPSE: Duration = Duration::from_secs(1);
+/// The longest wait to learn whether enough keys may go.
+const SEARCH_WAIT: Duration = Duration::from_secs(1);
 
-/// Bytes that count against the limit until this is dropped. Where no key may go there are none: nothing could be done
-/// ahead.
+/// Bytes that count against the limit until this is dropped.
 pub struct Coming {
     node: Arc<Node>,
     bytes: u64,
@@ -35,7 +36,7 @@ impl Coming {
 
     /// Now it is so many. True if room is missing for what is new of them.
     pub fn set(&mut self, bytes: usize) -> bool {
-        let bytes = if self.node.policy().is_some() { bytes as u64 } else { 0 };
+        let bytes = if self.node.live.maxmemory() > 0 { bytes as u64 } else { 0 };
         let before = std::mem::replace(&mut self.bytes, bytes);
         // Modulo 2^64 a smaller one is added just as well.
         self.node.limit.coming.fetch_add(bytes.wrapping_sub(before), Relaxed);
@@ -44,6 +45,47 @@ impl Coming {
             self.node.limit.here.ask();
         }
         is_short
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes as usize
+    }
+
+    /// Can there be room if so many are on their way in the end? If not, their write is to be refused without being kept.
+    ///
+    /// Under a policy for keys with a deadline only making the room tells, and that is waited for: bytes that counted in
+    /// vain would cost all such keys, and have other writes refused.
+    pub async fn may_grow_to(&self, bytes: usize) -> bool {
+        let (clock, began) = (self.node.clock(), self.node.clock().now());
+        loop {
+            match self.node.room_ahead(bytes, self.bytes()) {
+                Room::Later if clock.now().since(began) < SEARCH_WAIT => sleep(BRIM_LOOK).await,
+                Room::Later | Room::Enough => return true,
+                Room::None(_) => return false,
+            }
+        }
+    }
+}
+
+impl Node {
+    /// Whether there can be room for so many bytes, of which some are `counted` as coming already.
+    fn room_ahead(&self, bytes: usize, counted: usize) -> Room {
+        if self.live.maxmemory() == 0 || self.spare_beside(counted) >= bytes as u64 {
+            return Room::Enough;
+        }
+        let Some(policy) = self.policy().filter(|_| bytes as u64 <= self.room_for_data()) else {
+            return Room::None(OUT_OF_MEMORY);
+        };
+        let rest = bytes.saturating_sub(counted);
+        let excess = self.excess(rest).filter(|_| policy.is_volatile);
+        excess.map_or(Room::Enough, |excess| self.limit.here.room(self, policy, rest, excess))
+    }
+
+    /// Bytes that may be taken without any key going, beside what is on its way; so many of that are the asker's `own`.
+    pub(super) fn spare_beside(&self, own: usize) -> u64 {
+        let limit = self.live.maxmemory();
+        let others = self.limit.coming.load(Relaxed).saturating_sub(own as u64);
+        limit.saturating_add(Inlet::Client.allowance(limit)).saturating_sub(self.used_memory() + others)
     }
 }
 
@@ -81,6 +123,11 @@ impl Arrivals {
         self.coming.node.limit.arrived.fetch_add((seen.1 as u64).wrapping_sub(come as u64), Relaxed);
         self.heard = Instant::now();
         self.coming.set(seen.0)
+    }
+
+    /// As [`Coming::may_grow_to`], for so many bytes of frames together.
+    pub async fn may_grow_to(&self, bytes: usize) -> bool {
+        bytes == 0 || self.coming.may_grow_to(bytes).await
     }
 
     /// Do any count?

@@ -202,6 +202,7 @@ impl Evictor {
         if self.hand.resume() {
             self.note_blind();
         }
+        self.hand.spared = node.limit.pins.of(id);
         let effects = &mut self.effects;
         effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
         effects.notices.want(node.live.notify_classes());

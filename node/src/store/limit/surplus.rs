@@ -11,28 +11,34 @@ use korum_protocol::command::CommandId;
 /// The last command counts for this part of the mean: a new block of a list, now and then, makes no write a long one.
 const WEIGHT_PART: u64 = 8;
 /// None counts for more than this part of the limit, so little goes in vain behind a single large one.
-const LIMIT_PART: u64 = 128;
+pub(super) const LIMIT_PART: u64 = 128;
+/// The same among lengthy commands, where large ones are the rule.
+pub(super) const LENGTHY_LIMIT_PART: u64 = 16;
 /// Less is nothing, bytes: usual writes change no line of a cache that workers share.
 const BYTES_MIN: usize = 512;
 
 /// A moving mean for each command, bytes.
-pub struct Surplus(Box<[AtomicU64]>);
+pub struct Surplus {
+    means: Box<[AtomicU64]>,
+    limit_part: u64,
+}
 
 impl Surplus {
-    pub(super) fn new() -> Self {
-        Self(CommandId::ALL.iter().map(|_| AtomicU64::new(0)).collect())
+    /// In which none counts for more than this part of the limit.
+    pub(super) fn new(limit_part: u64) -> Self {
+        Self { means: CommandId::ALL.iter().map(|_| AtomicU64::new(0)).collect(), limit_part }
     }
 
     /// What the next such command is taken to bring beyond what is known of it, under a limit; both are bytes.
     pub(super) fn expected(&self, id: CommandId, limit: u64) -> usize {
-        self.0[id as usize].load(Relaxed).min(limit / LIMIT_PART) as usize
+        self.means[id as usize].load(Relaxed).min(limit / self.limit_part) as usize
     }
 
     /// A command has brought so many bytes more than was known. Of two at once, one may not count.
     pub fn note(&self, id: CommandId, bytes: usize, limit: u64) {
-        let mean = &self.0[id as usize];
+        let mean = &self.means[id as usize];
         let before = mean.load(Relaxed);
-        let counted = if bytes < BYTES_MIN { 0 } else { (bytes as u64).min(limit / LIMIT_PART) };
+        let counted = if bytes < BYTES_MIN { 0 } else { (bytes as u64).min(limit / self.limit_part) };
         let after = (before * (WEIGHT_PART - 1) + counted) / WEIGHT_PART;
         if after != before {
             mean.store(after, Relaxed);
@@ -46,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_command_is_taken_to_bring_what_the_last_of_its_name_did_but_only_a_part_of_the_limit() {
-        let (surplus, limit) = (Surplus::new(), 128_000_000);
+        let (surplus, limit) = (Surplus::new(LIMIT_PART), 128_000_000);
         let after = |times, bytes| {
             (0..times).for_each(|_| surplus.note(CommandId::Copy, bytes, limit));
             surplus.expected(CommandId::Copy, limit)

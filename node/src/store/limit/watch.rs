@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::again::Again;
 use super::pages::LargePages;
 use super::shares::Shares;
-use super::{DATA_MIN, Excess, LOOKS};
+use super::{DATA_MIN, Excess, LOOKS, beside_max, reserve};
 use crate::admin::process;
 use crate::env::Tick;
 use crate::net::hoard::Hoard;
@@ -59,6 +59,8 @@ pub(super) struct Watch {
     weighed: Tick,
     /// When the node was last seen not to be far above its limit.
     at_ease: Tick,
+    /// The limit at the last look, bytes.
+    limit: u64,
 }
 
 /// How fast resident memory grows.
@@ -99,12 +101,16 @@ impl Watch {
             pages: LargePages::default(),
             weighed: Tick::default(),
             at_ease: now,
+            limit: 0,
         }
     }
 
     /// A look; returns how long it is to the next.
     pub(super) fn look(&mut self, node: &Node, now: Tick) -> Duration {
         let (resident, limit) = (process::resident_bytes(), node.live.maxmemory());
+        if std::mem::replace(&mut self.limit, limit) != limit {
+            warn_if_too_small(node, limit);
+        }
         let taken =
             resident.saturating_sub(self.held) + node.limit.reserved(node.store().counted_bytes(), limit);
         node.limit.brim.note(node, resident, now);
@@ -179,6 +185,17 @@ impl Watch {
             node.limit.shares.store(Arc::new(shares));
             self.weighed = now;
         }
+    }
+}
+
+fn warn_if_too_small(node: &Node, limit: u64) {
+    let own = node.limit.base.load(Relaxed);
+    if limit > 0 && own + reserve(limit) > beside_max(limit) {
+        tracing::warn!(
+            maxmemory = limit,
+            own,
+            "maxmemory is too small for what the node needs itself, so more will be resident; give it 64mb at least"
+        );
     }
 }
 

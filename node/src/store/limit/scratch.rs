@@ -1,0 +1,148 @@
+//! Memory that a large write takes while it runs, beside its own bytes.
+//!
+//! For: writes whose strings are copied (members of sets, several values, transactions, scripts), and those that make a large
+//! result of what is stored. Each waits until that much more may be resident, or is refused; in a full node they run one at a
+//! time, since all together could need more than there is.
+//! Not here: how much it is (`net::front`, `command::lengthy`), the write's own bytes on their way (`coming`, `brim`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::{sleep, timeout};
+
+use super::brim::{EXCUSE, PATIENCE};
+use super::{BRIM_LOOK, Coming, OUT_OF_MEMORY};
+use crate::node::Node;
+
+/// The answer to a write for which too many keys would have to go.
+const TOO_MUCH: &str =
+    "OOM this request would take over half of 'maxmemory' while it runs; send less at a time.";
+/// Up to this part of the limit it is a buffer like any other.
+const FREE_PART: u64 = 128;
+/// No more than this part of the data goes for one write.
+const ROOM_PART: u64 = 2;
+/// The longest wait for a turn: the write that has it may wait for a node that is silent.
+const TURN_WAIT: Duration = Duration::from_secs(1);
+/// Patience begins anew when so much less is missing, bytes.
+const PROGRESS_BYTES: u64 = 1 << 20;
+
+/// What the writes of a node share.
+#[derive(Default)]
+pub(super) struct Scratches {
+    /// The turn of requests.
+    requests: Arc<Mutex<()>>,
+    /// That of results, which is asked for later: a write may need both.
+    results: Arc<Mutex<()>>,
+    /// Until when nobody waits for room, since that was in vain; a [`Tick`](crate::env::Tick).
+    excused_until: AtomicU64,
+}
+
+/// Room for one write. It counts against the limit until this is dropped.
+#[derive(Default)]
+pub struct Scratch {
+    coming: Option<Coming>,
+    turn: Option<OwnedMutexGuard<()>>,
+}
+
+impl Scratch {
+    /// So many `bytes`, for a request of `own` bytes that is here and does not count yet. Safe to drop.
+    ///
+    /// # Errors
+    /// With the text of the error reply, if there will be no such room.
+    pub async fn for_request(node: &Arc<Node>, own: usize, bytes: usize) -> Result<Self, &'static str> {
+        if let Some(why) = Self::refusal(node, own, bytes) {
+            return Err(why);
+        }
+        Self::in_turn(node, &node.limit.scratches.requests, own, bytes).await
+    }
+
+    /// The same error, as far as it is known without any key going.
+    #[must_use]
+    pub fn refusal(node: &Node, own: usize, bytes: usize) -> Option<&'static str> {
+        (!is_free(node, bytes) && node.policy().is_some() && own + bytes > most(node)).then_some(TOO_MUCH)
+    }
+
+    /// So many bytes for a command that makes them of what is stored. Where keys may go, it gets what can be had.
+    ///
+    /// # Errors
+    /// As [`Self::for_request`].
+    pub async fn for_result(node: &Arc<Node>, bytes: usize) -> Result<Self, &'static str> {
+        let bytes = if bytes > 0 && node.policy().is_some() { bytes.min(most(node)) } else { bytes };
+        Self::in_turn(node, &node.limit.scratches.results, 0, bytes).await
+    }
+
+    /// So many bytes that cannot be refused: for a primary's write, which has had its turn there, or a buffer that grows.
+    pub async fn without_turn(node: &Arc<Node>, bytes: usize) -> Self {
+        if is_free(node, bytes) {
+            return Self::default();
+        }
+        let coming = Coming::new(node, bytes);
+        wait_for_room(node, bytes).await;
+        Self { coming: Some(coming), turn: None }
+    }
+
+    async fn in_turn(
+        node: &Arc<Node>,
+        turn: &Arc<Mutex<()>>,
+        own: usize,
+        bytes: usize,
+    ) -> Result<Self, &'static str> {
+        if is_free(node, bytes) {
+            return Ok(Self::default());
+        }
+        let (mut coming, all) = (Coming::new(node, own), own + bytes);
+        // Where there is room for all, none waits for another.
+        let is_tight = all as u64 > node.spare_beside(own);
+        let turn = if is_tight { timeout(TURN_WAIT, Arc::clone(turn).lock_owned()).await.ok() } else { None };
+        if !coming.may_grow_to(all).await {
+            return Err(OUT_OF_MEMORY);
+        }
+        coming.set(all);
+        wait_for_room(node, bytes).await;
+        // It makes room for its own bytes when it runs.
+        coming.set(bytes);
+        Ok(Self { coming: Some(coming), turn })
+    }
+
+    /// How much of it counts against the limit, bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.coming.as_ref().map_or(0, Coming::bytes)
+    }
+
+    /// Lets the next one have its turn. A write that waits for one at another node has to.
+    pub fn give_way(&mut self) {
+        self.turn = None;
+    }
+}
+
+fn is_free(node: &Node, bytes: usize) -> bool {
+    let limit = node.live.maxmemory();
+    limit == 0 || bytes as u64 <= limit / FREE_PART
+}
+
+/// What one write may take where keys may go, bytes.
+fn most(node: &Node) -> usize {
+    node.spare_beside(0).max(node.room_for_data() / ROOM_PART) as usize
+}
+
+/// Waits until so many bytes more may be resident, for as long as that gets nearer.
+async fn wait_for_room(node: &Node, bytes: usize) {
+    let excused_until = &node.limit.scratches.excused_until;
+    let (mut least, mut since) = (u64::MAX, node.clock().now());
+    loop {
+        let (missing, now) = (node.ask_for_resident(bytes), node.clock().now());
+        if missing.saturating_add(PROGRESS_BYTES) <= least {
+            (least, since) = (missing, now);
+        }
+        if now.since(since) >= PATIENCE {
+            excused_until.store((now + EXCUSE).0, Relaxed);
+        }
+        if missing == 0 || now.0 < excused_until.load(Relaxed) {
+            return;
+        }
+        sleep(BRIM_LOOK).await;
+    }
+}

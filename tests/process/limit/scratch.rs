@@ -1,0 +1,106 @@
+//! Large writes that take several times their length while they run.
+
+use korum_tests::harness::alone;
+use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::resp::{Connection, Reply};
+
+use super::brim::{assert_within_the_tenth, fill_with_long_values, fill_without_eviction, limit};
+
+/// A sixteenth of the limit: three times that is more than the tenth.
+const VALUE_BYTES: usize = 16 << 20;
+const SCRIPT: &str = "return(redis.call('SET',KEYS[1],ARGV[1]))";
+
+/// Runs commands that stand between `;`, in which `V` is a value of so many bytes. The last reply.
+fn run(client: &mut Connection, commands: &str, bytes: usize) -> Reply {
+    let word = |word: &str| if word == "V" { vec![b'v'; bytes] } else { word.as_bytes().to_vec() };
+    let commands: Vec<Vec<_>> = commands.split(';').map(|line| line.split(' ').map(word).collect()).collect();
+    client.pipeline(&commands).expect("replies").pop().expect("one at least")
+}
+
+#[test]
+fn room_is_made_for_what_they_copy_where_they_come_in_at_their_primary_and_at_its_replica() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2"]);
+    let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "allkeys-lru"));
+    for primary in 0..2 {
+        let mut tags = (0..).map(|tag| format!("{{{tag}}}"));
+        let key = tags.find(|tag| cluster.primary_of(tag) == primary).expect("a tag");
+        for commands in [
+            format!("SADD {key}set V"),
+            format!("MSET {key}a V {key}b V"),
+            format!("MULTI;SET {key}queued V;EXEC"),
+            format!("EVAL {SCRIPT} 1 {key}script V"),
+        ] {
+            fill_with_long_values(&mut client);
+            assert_eq!(run(&mut client, &commands, VALUE_BYTES).error(), None, "{commands}");
+            (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+        }
+    }
+}
+
+#[test]
+fn one_that_would_cost_over_half_of_the_keys_is_refused_and_told_what_to_do() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    let script = format!("EVAL {SCRIPT} 1 k V");
+    assert!(run(&mut client, &script, 2 * VALUE_BYTES).is_ok(), "while there is room no key has to go");
+    fill_with_long_values(&mut client);
+    let evicted = client.figure("evicted_keys");
+    for commands in [&script, "MULTI;SET queued V"] {
+        let refusal = run(&mut client, commands, 2 * VALUE_BYTES - (1 << 20)).text();
+        assert!(refusal.starts_with("OOM") && refusal.contains("send less at a time"), "{refusal}");
+    }
+    assert!(run(&mut client, "EXEC", 0).text().starts_with("EXECABORT"));
+    assert!(client.figure("evicted_keys") < evicted + 20, "hardly a key goes for what is refused");
+    assert_eq!(run(&mut client, "EXISTS queued", 0).integer(), Some(0));
+    assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn without_eviction_a_result_that_cannot_fit_is_not_made() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "noeviction");
+    for key in 1..=4 {
+        assert_eq!(run(&mut client, &format!("SET {{t}}{key} V"), 3 * VALUE_BYTES).error(), None);
+    }
+    assert_eq!(run(&mut client, "SET {t}5 V", VALUE_BYTES).error(), None);
+    let bitop = "BITOP NOT {t}6 {t}1";
+    assert_eq!(run(&mut client, bitop, 0).error(), Some(super::OUT_OF_MEMORY));
+    assert_eq!(run(&mut client, &format!("DEL {{t}}2;{bitop}"), 0).integer(), Some(3 * VALUE_BYTES as i64));
+}
+
+#[test]
+fn a_full_node_lets_large_transactions_and_scripts_delete() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "noeviction");
+    fill_without_eviction(&mut client, "k");
+    let transaction = format!("MULTI;{}DEL k:0;EXEC", "HDEL {k:0}none V;".repeat(8));
+    assert_eq!(run(&mut client, &transaction, 1 << 20).items().last().and_then(Reply::integer), Some(1));
+    let script = "EVAL return(redis.call('DEL',KEYS[1])) 1 k:1 V";
+    assert_eq!(run(&mut client, script, 900_000).integer(), Some(1));
+}
+
+#[test]
+fn the_source_of_a_result_does_not_go_for_it() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "volatile-lru");
+    for (key, deadline) in [(1, " EX 900"), (2, ""), (3, ""), (4, "")] {
+        assert_eq!(run(&mut client, &format!("SET {{t}}{key} V{deadline}"), 3 * VALUE_BYTES).error(), None);
+    }
+    assert_eq!(run(&mut client, "SET {t}5 V", VALUE_BYTES).error(), None);
+    assert_eq!(run(&mut client, "BITOP NOT {t}6 {t}1", 0).error(), Some(super::OUT_OF_MEMORY));
+    assert_eq!(run(&mut client, "STRLEN {t}1", 0).integer(), Some(3 * VALUE_BYTES as i64));
+}
+
+#[test]
+fn requests_behind_a_large_transaction_are_shown_and_run_as_themselves() {
+    let cluster = Cluster::start(1);
+    let (mut client, mut monitor) = (limit(&cluster, 0, "allkeys-lru"), cluster.client(0));
+    assert!(monitor.call("MONITOR").expect("MONITOR").is_ok());
+    assert_eq!(run(&mut client, "MULTI;SET k V", 300_000).text(), "QUEUED");
+    assert_eq!(run(&mut client, "EXEC;EXISTS k V", 100).integer(), Some(1));
+}
