@@ -9,13 +9,13 @@ import collections
 import itertools
 from concurrent.futures import ThreadPoolExecutor
 
+from bench.limit import ROW_BYTES
 from bench.report import Report
 from bench.servers import fields_of, forget_peak
 from resp import Connection, Disconnected, ReplyError
 
 SET_SCRIPT = "return redis.call('SET', KEYS[1], ARGV[1])"
 MAKING_SCRIPT = "return redis.call('SET', KEYS[1], string.rep('v', ARGV[1]))"
-ROW_BYTES = 16 << 10  # under way on a connection that fills, unless a value is longer
 
 
 def parts(value, count):
