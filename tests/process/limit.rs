@@ -1,7 +1,7 @@
 //! The memory limit: what goes and what stays, what is refused, and that memory keeps to it.
 //!
 //! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit; `scratch`, with
-//! writes that copy them.
+//! writes that copy them; `promise`, where a replica has less room for them than its primary.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -13,6 +13,7 @@ use korum_tests::harness::{alone, wait};
 
 mod brim;
 mod copies;
+mod promise;
 mod scratch;
 
 const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -74,6 +75,8 @@ fn without_eviction_writes_are_refused_and_everything_stays() {
     for (command, answer) in [
         ("SET k:0 x", OUT_OF_MEMORY),
         ("HSET h a b", OUT_OF_MEMORY),
+        ("MSET a x b y", OUT_OF_MEMORY),
+        (&format!("MSET{}", " a x b y".repeat(600)), OUT_OF_MEMORY),
         ("EVAL return(redis.call('set',KEYS[1],'x')) 1 k:0", OUT_OF_MEMORY),
     ] {
         let text = client.call(command).expect("a reply").text();
@@ -376,7 +379,7 @@ fn writes_go_on_when_much_is_too_much_at_once() {
 fn what_cannot_find_room_is_refused_soon_though_others_do() {
     let cluster = Cluster::start(1);
     let mut client = cluster.client(0);
-    // With so little data no loss of the allocator is learned, which would take the room of the others in time.
+    // Up to 4 MiB of it go to what the node comes to need after its start.
     let limit = limit_for(&mut client, 24 << 20);
     let config = format!("CONFIG SET maxmemory {limit} maxmemory-policy volatile-lru");
     assert!(client.call(&config).expect("CONFIG").is_ok());
@@ -385,7 +388,7 @@ fn what_cannot_find_room_is_refused_soon_though_others_do() {
         let reply = client.call_bytes(&[b"SET", name.as_bytes(), &vec![b'v'; bytes]]).expect("SET");
         (reply.error().map(str::to_owned), began.elapsed())
     };
-    (0..7).for_each(|number| assert_eq!(set(&format!("lasting:{number}"), 3_000_000).0, None));
+    (0..6).for_each(|number| assert_eq!(set(&format!("lasting:{number}"), 3_000_000).0, None));
     while_others_write(&cluster, &["EX", "1000"], || {
         for _ in 0..10 {
             let (error, took) = set("another", 12_000_000);

@@ -138,6 +138,19 @@ impl Cost {
     }
 }
 
+/// Where a command has values that the store keeps as they came: the first place among its arguments, and their distance.
+#[must_use]
+pub fn kept_places(id: CommandId) -> Option<(usize, usize)> {
+    use CommandId::*;
+    match id {
+        Set | SetNx | GetSet | MSet | MSetNx => Some((2, 2)),
+        SetEx | PSetEx | LSet | HSet | HMSet | HSetNx => Some((3, 2)),
+        LPush | RPush | LPushX | RPushX => Some((2, 1)),
+        LInsert => Some((4, 1)),
+        _ => None,
+    }
+}
+
 /// A command and the partition that it is about to run on.
 pub struct Prospect<'a> {
     /// Which it is.
@@ -167,36 +180,64 @@ impl Prospect<'_> {
         cost.map_or(Duration::ZERO, |cost| self.time_of(cost)).max(self.time_of_arguments(source))
     }
 
-    /// Bytes that a write takes to make its result of what is stored. Only what is sure counts, since keys go for it: a
-    /// union is as large as its largest source, while nothing is known of an intersection.
+    /// Bytes of the result that a write makes of what is stored. Only what is sure counts, since keys go for it: a union is
+    /// as large as its largest source, while nothing is known of an intersection.
+    #[must_use]
+    #[inline]
+    pub fn result_bytes(&self) -> usize {
+        use CommandId::*;
+        match self.spec.id {
+            BitOp | SUnionStore | ZUnionStore => {
+                self.keys().skip(1).map(|at| self.source_bytes(at)).max().unwrap_or(0)
+            }
+            Sort if self.keys().nth(1).is_some() && !self.args.iter().any(|word| is(word, "limit")) => {
+                self.source_bytes(1)
+            }
+            Copy => self.source_bytes(1),
+            _ => 0,
+        }
+    }
+
+    /// Bytes that it takes to make that, or to change what is stored.
     #[must_use]
     pub fn scratch_bytes(&self) -> usize {
         use CommandId::*;
         let (id, args) = (self.spec.id, self.args);
-        let size = |value: ValueRef<'_>| value.state_bytes() + MEMBER_BYTES * value.items();
-        let is_source = |value: &ValueRef<'_>| match value {
-            ValueRef::String(_) => id == BitOp,
-            ValueRef::Set(_) => id != BitOp,
-            ValueRef::SortedSet(_) => !matches!(id, BitOp | SUnionStore),
-            _ => !matches!(id, BitOp | SUnionStore | ZUnionStore),
-        };
-        let source = |at| self.value(at).filter(is_source).map_or(0, size);
-        let largest_source = || self.keys().skip(1).map(source).max().unwrap_or(0);
         // A collection is written whole for the copies: as an effect, and as the frame of that.
         let carried = 2 * usize::from(self.is_followed);
         match id {
-            BitOp => largest_source(),
+            BitOp => self.result_bytes(),
             // Its members are gathered, then stored.
-            SUnionStore | ZUnionStore => (2 + carried) * largest_source(),
-            Sort if self.keys().nth(1).is_some() && !args.iter().any(|word| is(word, "limit")) => {
-                (2 + carried) * source(1)
-            }
-            Rename | RenameNx | Move | Copy => carried * source(1),
+            SUnionStore | ZUnionStore | Sort => (2 + carried) * self.result_bytes(),
+            Rename | RenameNx | Move | Copy if !self.is_string(1) => carried * self.source_bytes(1),
             Append | SetRange | SetBit | BitField => {
                 self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(id, args, len))
             }
             _ => 0,
         }
+    }
+
+    /// Is that result a string, which a replica keeps as it comes?
+    #[must_use]
+    pub fn makes_string(&self) -> bool {
+        self.spec.id == CommandId::BitOp || self.spec.id == CommandId::Copy && self.is_string(1)
+    }
+
+    fn is_string(&self, at: usize) -> bool {
+        matches!(self.value(at), Some(ValueRef::String(_)))
+    }
+
+    /// Of the key at this place among the arguments; 0 if the command does not take one of its type.
+    fn source_bytes(&self, at: usize) -> usize {
+        use CommandId::{BitOp, SUnionStore, Sort, ZUnionStore};
+        let id = self.spec.id;
+        let is_source = |value: &ValueRef<'_>| match value {
+            ValueRef::String(_) => !matches!(id, SUnionStore | ZUnionStore | Sort),
+            ValueRef::Set(_) => id != BitOp,
+            ValueRef::SortedSet(_) => !matches!(id, BitOp | SUnionStore),
+            _ => !matches!(id, BitOp | SUnionStore | ZUnionStore),
+        };
+        self.value(at).filter(is_source).map_or(0, |value| value.state_bytes() + MEMBER_BYTES * value.items())
     }
 
     /// Its first keys, as they are stored.
@@ -210,17 +251,11 @@ impl Prospect<'_> {
     /// Whatever else it does: to look at long arguments, or copy them. Values that are held on to take no time.
     #[inline]
     fn time_of_arguments(&self, source: &Source) -> Duration {
-        use CommandId::*;
         let bytes = self.args.bytes();
         if bytes < LENGTHY_BYTES {
             return Duration::ZERO;
         }
-        let (first, step) = match self.spec.id {
-            Set | SetNx | GetSet | MSet | MSetNx => (2, 2),
-            SetEx | PSetEx | LSet | HSet | HMSet | HSetNx => (3, 2),
-            LPush | RPush | LPushX | RPushX => (2, 1),
-            _ => (self.args.len(), 1),
-        };
+        let (first, step) = kept_places(self.spec.id).unwrap_or((self.args.len(), 1));
         let values = self.args.iter().skip(first).step_by(step);
         let held: usize = values.filter_map(|value| source.kept(value)).map(|value| value.len()).sum();
         Duration::from_nanos((bytes - held) as u64)

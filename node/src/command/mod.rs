@@ -81,7 +81,7 @@ pub(crate) mod testing;
 use later::Reading;
 
 pub use later::Later;
-pub use lengthy::{LENGTHY, LENGTHY_BYTES, Prospect, search_nanos};
+pub use lengthy::{LENGTHY, LENGTHY_BYTES, Prospect, kept_places, search_nanos};
 pub use looks::Looks;
 pub use names::Names;
 

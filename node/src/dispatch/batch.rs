@@ -25,6 +25,7 @@ use super::means::Means;
 use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
+use super::room::RoomMade;
 use super::turn::{Patron, Wanted};
 use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
@@ -76,8 +77,8 @@ pub struct Batch {
     pub(super) wanted: Option<Wanted>,
     /// At the partition of what is run next, on a thread on which that may take long.
     pub(super) turn: Option<Turn>,
-    /// Bytes of the lengthy command under way for which room was made before its turn.
-    pub(super) room_made: usize,
+    /// For the command that waited for room last, until it has run or the batch waits no more.
+    pub(super) room_made: Option<RoomMade>,
     /// Of a forwarded batch that stands in line.
     pub(super) patron: Option<Patron>,
     /// Of the connection on which forwarded requests have come.
@@ -132,7 +133,7 @@ impl Batch {
             unjoined: None,
             wanted: None,
             turn: None,
-            room_made: 0,
+            room_made: None,
             patron: None,
             tenure: None,
             late: Vec::new(),
@@ -165,6 +166,7 @@ impl Batch {
         self.later.clear();
         self.unjoined = None;
         self.wanted = None;
+        self.room_made = None;
         self.late.clear();
         self.operations.clear();
         self.published.clear();

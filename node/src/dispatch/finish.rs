@@ -106,6 +106,7 @@ impl Batch {
             self.is_overdue = node.clock().now().since(began) > patience / CREDIT_PART;
             self.run_pending(node, input);
         }
+        self.room_made = None;
         if joined.is_some() {
             self.means.source = Source::none();
         }

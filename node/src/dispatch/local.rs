@@ -2,7 +2,7 @@
 //!
 //! For: whether it may run now, running it under the lock, sending its effects to the copies, and noting what its answer
 //! waits for.
-//! Not here: where it belongs (`place`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
+//! Not here: where it belongs (`place`), room for it (`room`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
 
 use std::time::Duration;
 
@@ -17,8 +17,9 @@ use super::blocking::park::{self, Ground, Outcome};
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
+use super::room::{Need, RoomMade, Which, room_for};
 use super::route::Port;
-use super::turn::{Need, Wanted};
+use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::{LENGTHY, Names, Prospect};
@@ -75,14 +76,13 @@ impl Batch {
         caller: Caller,
         into: Into,
     ) -> bool {
-        if self.must_wait(node, id, spec, args, caller) {
+        if self.must_wait(node, (command, id), spec, args, caller) {
             self.block(id);
             return false;
         }
         let known = self.known_bytes(node, id, spec, args, caller);
-        match known
-            .map_or(Room::Enough, |known| room_for(node, id, spec, args, caller, known, self.room_made))
-        {
+        let made = self.room_made_for((command, id));
+        match known.map_or(Room::Enough, |known| room_for(node, id, spec, args, caller, known, made)) {
             Room::Enough => self.means.is_full = false,
             Room::Later => {
                 self.block(id);
@@ -94,6 +94,7 @@ impl Batch {
                     Into::Scratch => &mut self.scratch,
                 };
                 ReplyWriter::holding(out, caller.version).error(why);
+                self.spend_room((command, id));
                 return true;
             }
             // What it runs is asked, command by command.
@@ -116,6 +117,7 @@ impl Batch {
             self.block(id);
             return false;
         }
+        self.spend_room((command, id));
         if self.sampler.is_due(&mut self.means.random) {
             notable::note_keys(node, spec, args, caller.database);
         }
@@ -174,9 +176,13 @@ impl Batch {
             let (reputation, now_ms) = (&node.scripts.reputation, self.means.now_ms);
             let prospect = Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed };
             let time = prospect.time(&self.means.source);
-            if time >= LENGTHY {
-                let need = Need::of(node, id, &prospect, visit.known);
-                self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command), need });
+            let lengthy = (time >= LENGTHY).then_some(command);
+            let need = match self.room_made_for((command, id)).is_some() {
+                true => None,
+                false => Need::of(node, (command, id), &prospect, primary, visit.known, lengthy.is_some()),
+            };
+            if lengthy.is_some() || need.is_some() {
+                self.wanted.get_or_insert(Wanted { partition: id, lengthy, need });
                 return false;
             }
             self.effort += time;
@@ -261,7 +267,7 @@ impl Batch {
     fn must_wait(
         &self,
         node: &Node,
-        id: PartitionId,
+        which @ (_, id): Which,
         spec: &'static CommandSpec,
         args: &Args<'_>,
         caller: Caller,
@@ -275,15 +281,27 @@ impl Batch {
             || !self.blocked.is_empty() && self.blocked.contains(&id)
             || is_early()
             || functions::must_wait(node, spec, args)
-            || is_long && !self.links_take_long(node, id, args.bytes(), caller)
+            || is_long && !self.links_take_long(node, which, args.bytes(), caller)
+    }
+
+    #[inline]
+    fn room_made_for(&self, which: Which) -> Option<&RoomMade> {
+        self.room_made.as_ref().filter(|made| made.which == which)
+    }
+
+    #[inline]
+    fn spend_room(&mut self, which: Which) {
+        self.room_made.take_if(|made| made.which == which);
     }
 
     /// Is there room for a long write of so many bytes on the way to the copies, and there?
     #[inline(never)]
-    fn links_take_long(&self, node: &Node, id: PartitionId, bytes: usize, caller: Caller) -> bool {
+    fn links_take_long(&self, node: &Node, which @ (_, id): Which, bytes: usize, caller: Caller) -> bool {
         let is_large = bytes >= PIECE_BYTES;
         // A large write that is forwarded would be sent again for each attempt, and seldom come at the right moment.
-        let goes_anyway = self.is_overdue || is_large && caller.port == Port::Forwarded;
+        let goes_anyway = self.is_overdue
+            || is_large && caller.port == Port::Forwarded
+            || self.room_made_for(which).is_some_and(|made| made.is_promised);
         let is_welcome =
             |link: &Link| !link.is_paused(node.clock().now()) && (!is_large || link.ask_for_credit());
         let has_room =
@@ -309,7 +327,7 @@ impl Batch {
         if !may_need {
             return None;
         }
-        let grows = node.live.maxmemory() > 0 && may_grow(spec.id, args);
+        let grows = may_grow(spec.id, args);
         Some(args.bytes() + if grows { self.growth(node, id, spec, args, caller) } else { 0 })
     }
 
@@ -335,22 +353,4 @@ impl Batch {
             self.blocked.push(id);
         }
     }
-}
-
-/// Whether there is room for a command that is `known` to bring so many bytes, here and at the copies. For some of
-/// them room was made here already.
-#[inline]
-fn room_for(
-    node: &Node,
-    id: PartitionId,
-    spec: &CommandSpec,
-    args: &Args<'_>,
-    caller: Caller,
-    known: usize,
-    room_made: usize,
-) -> Room {
-    let bytes = known + node.surplus_of(spec.id);
-    let is_own_frame = caller.port == Port::Forwarded && args.bytes() >= PIECE_BYTES;
-    let here = node.room(bytes.saturating_sub(room_made), if is_own_frame { args.bytes() } else { 0 });
-    if here == Room::Enough { node.room_on_copies(id, bytes) } else { here }
 }

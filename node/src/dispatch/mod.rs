@@ -28,6 +28,7 @@ mod means;
 pub mod batch;
 mod place;
 mod local;
+mod room;
 pub mod short;
 pub mod glance;
 mod forwarded;

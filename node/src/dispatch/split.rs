@@ -72,6 +72,10 @@ pub(super) fn split(
                 if batch.out.len_since(start) > BULK_BYTES_MAX {
                     return give_up(batch, caller);
                 }
+            } else if batch.scratch.copied().starts_with(b"-") {
+                // As of a part that ran elsewhere: it is the command's answer.
+                batch.postpone(spec, partition, TaskRequest::Whole, false);
+                batch.answer_last();
             } else {
                 sum += integer(batch.scratch.copied()).unwrap_or(0);
             }

@@ -2,12 +2,13 @@
 //!
 //! For: a worker that goes on serving all other partitions. A command that is lengthy, or finds its partition occupied by
 //! one, is left as a task and ends its batch; here it gets its turn, behind those who stood in line before.
-//! Not here: which commands are lengthy (`command::lengthy`), the line itself (`store::line`), running (`local`).
+//! So is a long write for which room has to be made first, here or at its copies.
+//! Not here: which commands are lengthy (`command::lengthy`), the line itself (`store::line`), that room (`room`), running
+//! (`local`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use korum_protocol::command::Flags;
 use korum_protocol::map::PartitionId;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
@@ -15,45 +16,36 @@ use korum_protocol::rope::Rope;
 use super::batch::Batch;
 use super::forwarded::is_unit;
 use super::parts::{Counted, Into, Task, TaskState};
-use crate::command::Prospect;
+use super::room::{Need, RoomMade};
 use crate::env::random::random;
 use crate::executor::blocking;
 use crate::net::peer::Tenure;
 use crate::node::Node;
-use crate::store::limit::{Pin, Scratch};
 use crate::store::line::Turn;
 
 /// What a batch stands in line for.
 pub(super) struct Wanted {
     pub partition: PartitionId,
-    /// The command that needs another thread there; without one, the partition was occupied.
+    /// The command that needs another thread there, if one does.
     pub lengthy: Option<usize>,
-    /// Under a memory limit, what that command takes to make its result.
+    /// Room that a command needs first. Without either, the partition was occupied.
     pub need: Option<Need>,
 }
 
-/// Room that has to be made before a lengthy write runs.
-pub(super) struct Need {
-    bytes: usize,
-    /// So many of them it names in its request, and would make room for once more.
-    growth: usize,
-    _sources: Arc<Pin>,
+/// What it has waited for.
+struct Ready {
+    turn: Turn,
+    room: Option<RoomMade>,
 }
 
-impl Need {
-    /// Of a command that is `known` to bring so many bytes, if it brings any. To be called under its partition's lock.
-    pub(super) fn of(
-        node: &Node,
-        id: PartitionId,
-        prospect: &Prospect<'_>,
-        known: Option<usize>,
-    ) -> Option<Self> {
-        if node.live.maxmemory() == 0 {
-            return None;
-        }
-        let bytes = prospect.scratch_bytes().max(node.scratch_of(prospect.spec.id));
-        let growth = known.unwrap_or(0).saturating_sub(prospect.args.bytes());
-        (bytes > 0).then(|| Self { bytes, growth, _sources: node.limit.pins.pin(id, prospect.stored_keys()) })
+impl Wanted {
+    async fn wait(&self, node: &Arc<Node>) -> Ready {
+        // Before the partition is occupied, whose keys may be those that have to go.
+        let room = match &self.need {
+            Some(need) => Some(Box::pin(need.meet(node)).await),
+            None => None,
+        };
+        Ready { turn: node.store().occupy(self.partition).await, room }
     }
 }
 
@@ -93,6 +85,7 @@ impl Batch {
         while self.wants_turn() {
             self.take_turn(node, input).await;
         }
+        self.room_made = None;
     }
 
     /// The same until it `leaves` the line; what has begun by then runs to its end.
@@ -102,13 +95,14 @@ impl Batch {
         input: &[u8],
         mut leaves: impl Future + Unpin,
     ) {
-        while let Some(wanted) = self.wanted.take() {
+        while let Some(wanted) = self.take_wanted() {
             tokio::select! {
                 biased;
-                _ = &mut leaves => return,
-                turn = node.store().occupy(wanted.partition) => self.use_turn(node, input, wanted, turn).await,
+                _ = &mut leaves => break,
+                ready = wanted.wait(node) => self.use_turn(node, input, &wanted, ready).await,
             }
         }
+        self.room_made = None;
     }
 
     /// Does something of it stand in line?
@@ -122,21 +116,18 @@ impl Batch {
     ///
     /// Dropping this leaves an empty batch, and a lengthy command that has begun runs to its end, in its turn.
     pub(super) async fn take_turn(&mut self, node: &Arc<Node>, input: &[u8]) {
-        let Some(wanted) = self.wanted.take() else { return };
-        // Before the partition is occupied, whose keys may be those that have to go.
-        let (bytes, growth) = wanted.need.as_ref().map_or((0, 0), |need| (need.bytes, need.growth));
-        let scratch = Scratch::for_result(node, bytes).await;
-        if let Err(why) = scratch
-            && let Some(task) = self.lengthy_task(&wanted)
-            && self.tasks[task].spec.flags.contains(Flags::DENYOOM)
-        {
-            self.tasks[task].state = TaskState::Done(Rope::from(format!("-{why}\r\n").as_bytes()));
-            return;
+        let Some(wanted) = self.take_wanted() else { return };
+        let ready = wanted.wait(node).await;
+        self.use_turn(node, input, &wanted, ready).await;
+    }
+
+    fn take_wanted(&mut self) -> Option<Wanted> {
+        let wanted = self.wanted.take()?;
+        if wanted.need.is_some() {
+            // Else it would wait for turns that it holds itself.
+            self.room_made = None;
         }
-        let turn = node.store().occupy(wanted.partition).await;
-        self.room_made = scratch.as_ref().map_or(0, Scratch::bytes).min(growth);
-        self.use_turn(node, input, wanted, turn).await;
-        self.room_made = 0;
+        Some(wanted)
     }
 
     /// The task that needs another thread, unless it was sent to another node under a newer map.
@@ -146,11 +137,13 @@ impl Batch {
         })
     }
 
-    async fn use_turn(&mut self, node: &Arc<Node>, input: &[u8], wanted: Wanted, turn: Turn) {
+    async fn use_turn(&mut self, node: &Arc<Node>, input: &[u8], wanted: &Wanted, ready: Ready) {
+        let Ready { turn, room } = ready;
+        self.room_made = room.or(self.room_made.take());
         if wanted.lengthy.is_none() {
             return self.run_pending(node, input);
         }
-        let Some(task) = self.lengthy_task(&wanted) else { return };
+        let Some(task) = self.lengthy_task(wanted) else { return };
         let may_be_script = is_unit(self.tasks[task].spec.id);
         let interpreter = if may_be_script { node.executor().interpreter().await } else { None };
         let mut request = Rope::new();

@@ -8,6 +8,7 @@ use korum_protocol::command::{CommandId, CommandSpec, Flags, lookup};
 use korum_protocol::resp::integer;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
+use crate::command::kept_places;
 use crate::dispatch::slices::ARGUMENTS_MAX;
 use crate::store::Source;
 
@@ -50,13 +51,7 @@ impl Write {
 
     /// Bytes that it takes while it runs, beside the request, which has so many.
     pub fn scratch(self, bytes: usize) -> usize {
-        use CommandId::{GetSet, HMSet, HSet, HSetNx, LInsert, LPush, LPushX, LSet, MSet, MSetNx};
-        use CommandId::{PSetEx, RPush, RPushX, Set, SetEx, SetNx};
-        let keeps_value = [Set, SetNx, SetEx, PSetEx, GetSet, MSet, MSetNx, HSet, HSetNx, HMSet]
-            .iter()
-            .chain(&[LPush, LPushX, RPush, RPushX, LInsert, LSet])
-            .any(|id| *id == self.spec.id);
-        if keeps_value && Source::shares(self.longest, bytes) {
+        if kept_places(self.spec.id).is_some() && Source::shares(self.longest, bytes) {
             return 0;
         }
         // The frame of an effect holds long strings, and copies short ones.

@@ -58,9 +58,10 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replication::answer::Acknowledged;
     use crate::replication::history::Path;
     use crate::replication::link::Lane;
-    use crate::replication::message::{Acknowledged, Body, Message};
+    use crate::replication::message::{Body, Message};
     use korum_protocol::id::{Epoch, Incarnation};
     use korum_protocol::rope::Rope;
 

@@ -17,9 +17,10 @@ use std::sync::Arc;
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::PartitionId;
 
+use super::answer::Standing;
 use super::history::History;
 use super::link::{Lane, Link, Place};
-use super::message::{Body, Message, Standing};
+use super::message::{Body, Message};
 use crate::env::mistake::{Mistake, makes};
 use crate::store::HashPosition;
 use crate::store::parts::PartsId;

@@ -2,7 +2,7 @@
 //!
 //! For: what it has granted, against what was sent and is not acknowledged. A replica takes whatever arrives, and its word
 //! that it is full comes too late for that: so it says beforehand how much it can take. If that is nothing, long values pause.
-//! Not here: how much that is (`store::limit`), chunks of streams (`rebalance::window`).
+//! Not here: how much that is (`store::limit`), writes that are longer (`promise`), chunks of streams (`rebalance::window`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,6 +11,8 @@ use crate::env::Tick;
 
 /// What may be under way however little is granted, bytes: several of the shortest large writes.
 const BYTES_MIN: u64 = 1 << 20;
+/// A credit covers a long write if it is so many times that: the replica's own clients may take the room meanwhile.
+const COVER_TIMES: u64 = 4;
 /// For so long a replica that grants nothing at all is sent no long value, as those of its own clients wait: then
 /// it is something else that takes its memory.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -69,6 +71,12 @@ impl Credit {
         is_open
     }
 
+    /// Is a write of so many bytes well within what is granted?
+    #[must_use]
+    pub fn covers(&self, bytes: u64) -> bool {
+        self.balance(COVER_TIMES * bytes) < Balance::Spent
+    }
+
     /// A write of so many bytes was appended at this position.
     pub fn spend(&mut self, position: u64, bytes: u64) {
         self.under_way.push_back((position, bytes));
@@ -113,6 +121,16 @@ mod tests {
         assert!(credit.renew(2, granted));
         assert!(credit.ask());
         assert!(!credit.renew(3, granted));
+    }
+
+    #[test]
+    fn a_long_write_is_covered_by_several_times_its_length_beside_what_is_under_way() {
+        let mut credit = Credit::default();
+        assert!(credit.covers(1 << 40), "no bound was named");
+        credit.renew(0, Some(100 << 20));
+        assert_eq!([24, 26].map(|mib| credit.covers(mib << 20)), [true, false]);
+        credit.spend(1, 24 << 20);
+        assert!(!credit.covers(24 << 20));
     }
 
     #[test]

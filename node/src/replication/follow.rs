@@ -20,11 +20,13 @@ use korum_protocol::peer::piece::PIECE_BYTES;
 use smallvec::SmallVec;
 use tokio::time::MissedTickBehavior;
 
+use super::answer::{Acknowledged, Answer, Compared, SHORTAGE_SINCE};
 use super::aside::Aside;
 use super::effect::Effect;
-use super::message::{self, Acknowledged, Answer, Body, Compared, HEADER_BYTES, Message, SHORTAGE_SINCE};
+use super::message::{self, Body, HEADER_BYTES, Message};
+use super::promise::Pledge;
 use super::replica::{self, Refused};
-use super::session::{ANSWER, LARGE_MESSAGES, MESSAGES};
+use super::session::{ANSWER, DEMAND, LARGE_MESSAGES, MESSAGES, VERDICT};
 use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
@@ -34,7 +36,7 @@ use crate::store::row::AT_ONCE;
 use crate::store::{Garbage, Partition, Source, Store, near};
 
 /// Short items take up to about so many times as much in the store as in a message.
-const STORED_TIMES: usize = 2;
+pub const STORED_TIMES: usize = 2;
 /// How long a replica waits for its map to reach a frame's epoch: several elections.
 const MAP_WAIT: Duration = Duration::from_secs(3);
 /// How often a replica that is busy with a frame, or waits for the map that the frame names, says that it is there.
@@ -77,6 +79,7 @@ async fn follow_frames(
     signs_of_life.set_missed_tick_behavior(MissedTickBehavior::Delay);
     still_short.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut arrivals = Arrivals::at(node, Inlet::Copy);
+    let mut pledge = Pledge::default();
     let (mut compared, mut is_due) = (Vec::new(), false);
     loop {
         // Frames that are already here are acknowledged together.
@@ -111,6 +114,7 @@ async fn follow_frames(
                         (frame.body.len() > PIECE_BYTES).then(|| Coming::new(node, frame.body.len()));
                     aside.take(frame.body, coming);
                 }
+                DEMAND => pledge.hear(node, &frame.body).map_err(|error| error.to_string())?,
                 kind => return Err(format!("unexpected frame of kind {kind}")),
             }
         }
@@ -119,15 +123,24 @@ async fn follow_frames(
             is_due = true;
         }
         is_due |= arrivals.note(connection.reader.begun());
+        let is_arriving = arrivals.count();
+        pledge.note(last.large, arrivals.come());
         // The primary is told, and this end reads on: what is evicted for this node comes the same way.
-        let are_held = arrivals.are_held();
+        let are_held = !pledge.has_room() && arrivals.are_held();
         is_due |= are_held != std::mem::replace(&mut were_held, are_held);
         if is_due {
             let compared = std::mem::take(&mut compared);
-            was_short = answer(node, sender, &mut connection.writer, last, compared).await.map_err(text)?;
+            let is_at_brim = !pledge.has_room() && node.is_at_brim();
+            was_short = answer(node, sender, &mut connection.writer, last, is_at_brim, compared)
+                .await
+                .map_err(text)?;
         }
         is_due = tokio::select! {
             biased;
+            verdict = pledge.verdict(is_arriving) => {
+                connection.writer.send(VERDICT, &verdict).await.map_err(text)?;
+                true
+            }
             is_open = connection.reader.fill() => {
                 if !is_open.map_err(text)? {
                     return Ok(());
@@ -140,9 +153,9 @@ async fn follow_frames(
             }
             // Shortage and credit change with what others send.
             _ = signs_of_life.tick() => aside.is_busy() || node.live.maxmemory() > 0,
-            _ = still_short.tick(), if was_short => true,
+            _ = still_short.tick(), if was_short || pledge.is_making() => true,
             () = async { tokio::time::sleep(BRIM_LOOK).await }, if are_held => false,
-            () = arrivals.lapse(), if arrivals.count() => true,
+            () = arrivals.lapse(), if is_arriving => true,
         };
     }
 }
@@ -153,9 +166,10 @@ async fn answer(
     sender: NodeId,
     writer: &mut FrameWriter,
     acknowledged: Acknowledged,
+    is_at_brim: bool,
     compared: Vec<Compared>,
 ) -> Result<bool, PeerError> {
-    let (shortage, credit, is_at_brim) = (node.shortage(sender), node.credit(), node.is_at_brim());
+    let (shortage, credit) = (node.shortage(sender), node.credit());
     let answer = Answer { acknowledged, shortage, credit, is_at_brim, compared };
     writer.send(ANSWER, &answer.encode(writer.version())).await?;
     Ok((shortage.is_some() || credit == Some(0) || is_at_brim) && writer.version() >= SHORTAGE_SINCE)
@@ -172,12 +186,13 @@ async fn with_signs_of_life(
     tokio::pin!(applying);
     loop {
         tokio::select! {
-            biased;
-            applied = &mut applying => return applied,
-            () = tokio::time::sleep(SIGN_OF_LIFE) => {
-                answer(node, sender, writer, last, Vec::new()).await.map_err(|error| error.to_string())?;
-            }
-        }
+                    biased;
+                    applied = &mut applying => return applied,
+                    () = tokio::time::sleep(SIGN_OF_LIFE) => {
+                        let sign = answer(node, sender, writer, last, node.is_at_brim(), Vec::new());
+        sign.await.map_err(|error| error.to_string())?;
+                    }
+                }
     }
 }
 

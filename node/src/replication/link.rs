@@ -20,9 +20,11 @@ use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
 use tokio::sync::{Notify, oneshot};
 
+use super::answer::Acknowledged;
 use super::credit::Balance;
-use super::message::{Acknowledged, Message};
+use super::message::Message;
 use super::outbox::{Outbox, written};
+use super::promise::Asker;
 use super::stopwatch::Stopwatch;
 use crate::env::Tick;
 
@@ -90,6 +92,7 @@ pub struct Link {
     pub number: u64,
     /// How long acknowledgements of small messages take.
     pub stopwatch: Stopwatch,
+    pub(super) asker: Asker,
     large_bytes: usize,
     outbox: Mutex<Outbox>,
     small: Track,
@@ -129,6 +132,7 @@ impl Link {
             incarnation,
             number: 0,
             stopwatch: Stopwatch::default(),
+            asker: Asker::default(),
             large_bytes,
             outbox: Mutex::default(),
             small: Track::default(),
@@ -197,6 +201,11 @@ impl Link {
     /// Waits until something was appended since [`Self::try_take`] last found nothing. One task only takes.
     pub async fn appended(&self) {
         self.appended.notified().await;
+    }
+
+    /// Ends that wait: there is something else to write.
+    pub(super) fn wake_writer(&self) {
+        self.appended.notify_one();
     }
 
     /// Takes the next small frame's messages: the position of the last one, and their bytes.
@@ -269,6 +278,13 @@ impl Link {
     #[must_use]
     pub fn ask_for_credit(&self) -> bool {
         lock(&self.outbox).credit.ask()
+    }
+
+    /// Is the peer to be asked before a write that takes so many bytes there (`promise`)?
+    #[must_use]
+    pub fn needs_promise(&self, bytes: usize) -> bool {
+        let is_covered = lock(&self.outbox).credit.covers(bytes as u64);
+        self.asker.is_needed(is_covered)
     }
 
     /// Has the peer had too much resident since a moment ago? [`Self::grant`] tells when that is over.

@@ -1,6 +1,4 @@
-//! Messages and answers come back as they were written, and what is malformed is refused.
-
-use korum_protocol::peer::frame::VERSION;
+//! Messages come back as they were written, and what is malformed is refused.
 
 use super::*;
 
@@ -68,44 +66,6 @@ fn truncated_messages_are_refused() {
             assert_eq!(decode(&mut &out[..end]), Err(Malformed), "{message:?} cut at {end}");
         }
     }
-}
-
-#[test]
-fn answers_read_back() {
-    let compared = vec![
-        Compared { partition: 1, era: Epoch(2), question: 1, standing: None },
-        Compared {
-            partition: 3,
-            era: Epoch(2),
-            question: 2,
-            standing: Some(Standing {
-                position: position(1, 5),
-                common: position(1, 4),
-                ahead: vec![HashPosition::START],
-            }),
-        },
-    ];
-    let acknowledged = Acknowledged { small: 9, large: 4 };
-    let shortage = Some(Shortage { bytes: 1 << 40, is_pressing: true });
-    for (version, shortage, credit, is_at_brim, head) in [
-        (10, None, None, false, 16),
-        (11, None, None, false, 17),
-        (11, shortage, None, false, 25),
-        (13, None, None, false, 25),
-        (13, shortage, Some(0), false, 33),
-        (VERSION, None, None, false, 26),
-        (VERSION, shortage, Some(0), true, 34),
-    ] {
-        let answer = Answer { acknowledged, shortage, credit, is_at_brim, compared: compared.clone() };
-        let bytes = answer.encode(version);
-        assert_eq!(Answer::decode(&bytes, version), Ok(answer));
-        let whole = [head, head + COMPARED_BYTES, bytes.len()];
-        for end in (0..bytes.len()).filter(|end| !whole.contains(end)) {
-            assert_eq!(Answer::decode(&bytes[..end], version), Err(Malformed), "cut at {end}");
-        }
-    }
-    let told = Answer { acknowledged, shortage, credit: Some(1), ..Answer::default() }.encode(10);
-    assert_eq!(Answer::decode(&told, 10).map(|answer| answer.shortage), Ok(None));
 }
 
 #[test]

@@ -8,9 +8,10 @@ use std::collections::{HashMap, VecDeque};
 use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 
+use super::answer::Acknowledged;
 use super::credit::{Credit, Pause};
 use super::link::{Lane, Place};
-use super::message::{Acknowledged, Message};
+use super::message::Message;
 
 /// Bytes of messages after which a new frame begins, bytes: a frame is acknowledged as a whole, so small
 /// beside what an answer can wait for.

@@ -10,12 +10,13 @@ use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 
+use super::answer::{Compared, Standing};
 use super::copies::{Copies, PeerCopy, Stage};
 use super::credit::Balance;
 use super::effect::{Effect, Effects};
 use super::history::History;
 use super::link::{Link, Place};
-use super::message::{Body, Compared, Message, SERVICE_BYTES, Standing};
+use super::message::{Body, Message, SERVICE_BYTES};
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
 use crate::dispatch::blocking::park::Waiter;
@@ -121,6 +122,13 @@ impl Primary {
             }
             _ => true,
         })
+    }
+
+    /// The links of required copies that are to be asked before a write that takes so many bytes there.
+    #[must_use]
+    pub fn links_to_ask(&self, bytes: usize) -> Vec<Arc<Link>> {
+        let links = self.copies.iter().filter(|copy| copy.is_required).filter_map(PeerCopy::link);
+        links.filter(|link| link.needs_promise(bytes)).cloned().collect()
     }
 
     /// Does a command have to wait because the link of a required copy has no room for it? Such copies are marked.

@@ -7,9 +7,10 @@ use korum_protocol::id::{NodeId, Position};
 use korum_protocol::map::Row;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
+use super::answer::{Compared, Standing};
 use super::effect::{Effect, EffectError};
 use super::history::History;
-use super::message::{AHEAD_MAX, Body, Compared, Message, Standing};
+use super::message::{AHEAD_MAX, Body, Message};
 use crate::command::list::has_near;
 use crate::command::{LENGTHY, search_nanos};
 use crate::env::mistake::{Mistake, makes};

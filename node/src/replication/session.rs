@@ -13,8 +13,10 @@ use rand::RngExt;
 use smallvec::SmallVec;
 use tokio::time::{Instant, timeout_at};
 
+use super::answer::Answer;
 use super::link::{Lane, Link, Place};
-use super::message::{Answer, HEADER_BYTES};
+use super::message::HEADER_BYTES;
+use super::promise::PROMISE_SINCE;
 use crate::admin::stats::Counter;
 use crate::env::random::random;
 use crate::executor::worker_number;
@@ -27,6 +29,10 @@ pub(super) const MESSAGES: u8 = 1;
 pub(super) const LARGE_MESSAGES: u8 = 3;
 /// Frame kind: acknowledgement and answers of a replica.
 pub(super) const ANSWER: u8 = 2;
+/// Frame kind: a primary asks for room, or needs it no more (`promise`).
+pub(super) const DEMAND: u8 = 4;
+/// Frame kind: whether a replica has that room.
+pub(super) const VERDICT: u8 = 5;
 /// However full a replica is, it gets a piece within this part of `replica-timeout`: else it would seem to make no progress.
 const HELD_PART: u32 = 4;
 
@@ -61,6 +67,9 @@ pub async fn keep_link(node: Arc<Node>, peer: NodeId, incarnation: Incarnation) 
 /// Serves one connection until it ends or the map no longer shows that run up.
 async fn run_link(node: &Arc<Node>, link: &Arc<Link>, connection: PeerConnection) {
     let PeerConnection { mut reader, mut writer, .. } = connection;
+    if writer.version() >= PROMISE_SINCE {
+        link.asker.open();
+    }
     let result = tokio::select! {
         result = write_messages(node, link, &mut writer) => result,
         result = read_answers(node, link, &mut reader) => result,
@@ -99,6 +108,9 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
             node.stats.of(worker_number()).add(Counter::ReplicationBytesOut, count as u64);
             written.position = last;
             link.stopwatch.sent(last, node.clock());
+        }
+        if let Some(body) = link.asker.take_unsent() {
+            writer.write_parts(DEMAND, &[&body]).await.map_err(text)?;
         }
         if large.is_empty()
             && let Some((last, messages)) = link.try_take_large()
@@ -146,6 +158,10 @@ fn frame_body(node: &Node, last: u64, mut messages: Rope) -> VecDeque<Bytes> {
 async fn read_answers(node: &Arc<Node>, link: &Arc<Link>, reader: &mut FrameReader) -> Result<(), String> {
     while let Some(frame) = reader.read().await.map_err(|error| error.to_string())? {
         link.note_heard();
+        if frame.kind == VERDICT {
+            link.asker.hear(&frame.body).map_err(|error| error.to_string())?;
+            continue;
+        }
         let Answer { acknowledged, shortage, credit, is_at_brim, compared } =
             Answer::decode(&frame.body, reader.version()).map_err(|error| error.to_string())?;
         let now = node.clock().now();

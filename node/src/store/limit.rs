@@ -2,7 +2,7 @@
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
-//! node (`here`) and on those that have copies (`peers`), values on their way (`coming`) and copies of them (`scratch`),
+//! node (`here`) and on those that have copies (`peers`), values on their way (`coming`, `booking`) and copies of them (`scratch`),
 //! who gives how much (`shares`), making it (`evictor`), which keys go (`evict`, `pins`), writes that bring more than they tell
 //! (`surplus`).
 //!
@@ -16,6 +16,7 @@
 //! copies of says so to their primaries, and they evict for it.
 
 pub mod again;
+mod booking;
 mod brim;
 mod coming;
 mod evictor;
@@ -41,6 +42,8 @@ use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
 
+pub use self::booking::Booking;
+use self::booking::Bookings;
 use self::brim::Brim;
 pub use self::brim::{BRIM_LOOK, Inlet};
 pub use self::coming::{Arrivals, Coming, LAPSE};
@@ -61,12 +64,12 @@ use super::evict::Policy;
 use crate::admin::process;
 use crate::config::live::POLICIES;
 use crate::node::Node;
-use crate::replication::message::Shortage;
+use crate::replication::answer::Shortage;
 
 /// The answer to a command for which there is no room.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 /// The same, where the room is missing on another node that has a copy.
-const OUT_OF_MEMORY_THERE: &str =
+pub const OUT_OF_MEMORY_THERE: &str =
     "OOM command not allowed when used memory > 'maxmemory' on another node that has a copy.";
 
 /// So much of any limit is for data, bytes, and a quarter of the rest, whatever the node needs itself.
@@ -122,6 +125,7 @@ pub struct Limit {
     /// Bytes that have come of those from other nodes.
     arrived: AtomicU64,
     brim: Brim,
+    bookings: Bookings,
     scratches: Scratches,
     swell: Swell,
     ration: Ration,
@@ -187,6 +191,7 @@ impl Limit {
             coming: AtomicU64::new(0),
             arrived: AtomicU64::new(0),
             brim: Brim::default(),
+            bookings: Bookings::default(),
             scratches: Scratches::default(),
             swell: Swell::default(),
             ration: Ration::new(),

@@ -14,16 +14,17 @@
 //! | version | since then |
 //! |---|---|
 //! | 10 | the oldest that is spoken |
-//! | 11 | a replica says when it is short of memory (the node's `replication::message::Answer`); `ControlRequest::Rest` |
+//! | 11 | a replica says when it is short of memory (the node's `replication::answer::Answer`); `ControlRequest::Rest` |
 //! | 12 | a replica says how much of large writes may be under way to it (`Answer` again) |
 //! | 13 | the reads of many clients are forwarded in one frame (the node's `dispatch::glance`) |
 //! | 14 | a replica says when no more is to come of a large frame (`Answer` again) |
+//! | 15 | a primary asks a replica for room before a long write (the node's `replication::promise`) |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 14;
+pub const VERSION: u8 = 15;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

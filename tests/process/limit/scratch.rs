@@ -11,7 +11,7 @@ const VALUE_BYTES: usize = 16 << 20;
 const SCRIPT: &str = "return(redis.call('SET',KEYS[1],ARGV[1]))";
 
 /// Runs commands that stand between `;`, in which `V` is a value of so many bytes. The last reply.
-fn run(client: &mut Connection, commands: &str, bytes: usize) -> Reply {
+pub(super) fn run(client: &mut Connection, commands: &str, bytes: usize) -> Reply {
     let word = |word: &str| if word == "V" { vec![b'v'; bytes] } else { word.as_bytes().to_vec() };
     let commands: Vec<Vec<_>> = commands.split(';').map(|line| line.split(' ').map(word).collect()).collect();
     client.pipeline(&commands).expect("replies").pop().expect("one at least")

@@ -10,6 +10,7 @@ use korum_protocol::command::{Flags, resolve};
 use korum_protocol::id::NodeId;
 use korum_protocol::peer::piece::{Begun, PIECE_BYTES, SKIPPED, STREAMS_MAX};
 use korum_protocol::resp::request::{Parsed, RequestParser};
+use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 
 use super::super::ahead::short_requests;
@@ -189,7 +190,8 @@ async fn room_for(node: &Arc<Node>, frame: &Frame) -> Result<Scratch, &'static s
 /// The answer to a frame with a single request, which is not run.
 fn refusal(mut body: &[u8], why: &str) -> Result<Rope, String> {
     let id = body.try_get_u64().map_err(|error| error.to_string())?;
-    let reply = Rope::from(format!("-{why}\r\n").as_bytes());
+    let mut reply = Rope::new();
+    ReplyWriter::holding(&mut reply, ProtocolVersion::Resp2).error(why);
     Ok(encode_answers(id, &[Answer::Reply(reply)]).swap_remove(0))
 }
 

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::world::{Book, LARGE, PARTITION, Sim, Wire, id};
+use crate::replication::answer::Acknowledged;
 use crate::replication::copies::PeerCopy;
 use crate::replication::link::Link;
-use crate::replication::message::Acknowledged;
 use crate::replication::transition::{Me, transition};
 use crate::store::{Partition, Role};
 

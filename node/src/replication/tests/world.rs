@@ -10,9 +10,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::command::test_maps;
+use crate::replication::answer::{Acknowledged, Compared};
 use crate::replication::history::History;
 use crate::replication::link::{Lane, Link};
-use crate::replication::message::{Acknowledged, Compared};
 use crate::replication::primary::{Piece, Sent, Waits};
 use crate::replication::transition::{LinkBook, Me, transition};
 use crate::store::served::Token;

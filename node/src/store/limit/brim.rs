@@ -79,7 +79,13 @@ impl Brim {
 
     /// So many bytes are resident.
     pub(super) fn note(&self, node: &Node, resident: u64, now: Tick) {
-        self.note_over(self.over(node, resident), node.live.maxmemory(), now);
+        // Room that is booked for a copy is taken for all others.
+        let booked = |inlet| if inlet == Inlet::Copy { 0 } else { node.limit.bookings.outstanding() };
+        self.note_over(
+            Inlet::ALL.map(|inlet| self.over(node, resident + booked(inlet))),
+            node.live.maxmemory(),
+            now,
+        );
     }
 
     /// By how much so many resident bytes are above the limit, as far as waiting can mend it.
@@ -91,8 +97,8 @@ impl Brim {
         if may_wait { taken.saturating_sub(explained).saturating_sub(limit) } else { 0 }
     }
 
-    fn note_over(&self, bytes: u64, limit: u64, now: Tick) {
-        for (gate, inlet) in self.gates.iter().zip(Inlet::ALL) {
+    fn note_over(&self, by_inlet: [u64; 3], limit: u64, now: Tick) {
+        for ((gate, inlet), bytes) in self.gates.iter().zip(Inlet::ALL).zip(by_inlet) {
             let is_shut = bytes > inlet.allowance(limit) && now.0 >= gate.open_until.load(Relaxed);
             gate.is_shut.store(is_shut, Relaxed);
             if !is_shut {
@@ -147,7 +153,8 @@ impl Node {
 
     /// Bytes that are missing for so many more to be resident. If there are any, what is too much goes for a moment.
     pub(super) fn ask_for_resident(&self, bytes: usize) -> u64 {
-        let over = self.limit.brim.over(self, process::resident_bytes() + bytes as u64);
+        let taken = process::resident_bytes() + self.limit.bookings.outstanding();
+        let over = self.limit.brim.over(self, taken + bytes as u64);
         let missing = over.saturating_sub(Inlet::Forward.allowance(self.live.maxmemory()));
         if missing > 0 {
             self.limit.brim.awaited_until.store((self.clock().now() + AWAITED).0, Relaxed);
@@ -173,7 +180,7 @@ mod tests {
     fn what_has_come_further_waits_later_and_all_wait_within_the_tenth() {
         let brim = Brim::default();
         let waits = |over_mib: u64| {
-            brim.note_over(over_mib << 20, LIMIT, Tick(1));
+            brim.note_over([over_mib << 20; 3], LIMIT, Tick(1));
             Inlet::ALL.map(|inlet| brim.holds(inlet, Tick(1)))
         };
         let expected = [[false; 3], [true, false, false], [true, true, false], [true; 3]];
@@ -184,7 +191,7 @@ mod tests {
     fn a_wait_in_vain_opens_its_inlet_for_a_while_and_no_other() {
         let brim = Brim::default();
         let holds = |over, after| {
-            brim.note_over(over, LIMIT, Tick(1) + after);
+            brim.note_over([over; 3], LIMIT, Tick(1) + after);
             (brim.holds(Inlet::Client, Tick(1) + after), brim.is_awaited())
         };
         assert_eq!(holds(LIMIT, Duration::ZERO), (true, true));

@@ -136,6 +136,12 @@ impl Arrivals {
         self.coming.bytes > 0
     }
 
+    /// Bytes that have come of them, if any count.
+    #[must_use]
+    pub fn come(&self) -> Option<u64> {
+        self.count().then_some(self.seen.1 as u64)
+    }
+
     /// Is no more of them to come for now? As [`Node::holds_back`].
     pub fn are_held(&mut self) -> bool {
         let are_held = self.count() && self.coming.node.holds_back(self.inlet);

@@ -22,8 +22,8 @@ use super::here::is_too_little;
 use super::{OUT_OF_MEMORY_THERE, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
 use crate::node::Node;
+use crate::replication::answer::{Acknowledged, Shortage};
 use crate::replication::link::Link;
-use crate::replication::message::{Acknowledged, Shortage};
 use crate::store::evict::Policy;
 
 /// Nodes that said that they were short of memory, as long as their connections last.

@@ -18,7 +18,7 @@ use crate::node::Node;
 
 /// The answer to a write for which too many keys would have to go.
 const TOO_MUCH: &str =
-    "OOM this request would take over half of 'maxmemory' while it runs; send less at a time.";
+    "OOM this request would take over half of the room for data while it runs; send less at a time.";
 /// Up to this part of the limit it is a buffer like any other.
 const FREE_PART: u64 = 128;
 /// No more than this part of the data goes for one write.
@@ -26,7 +26,7 @@ const ROOM_PART: u64 = 2;
 /// The longest wait for a turn: the write that has it may wait for a node that is silent.
 const TURN_WAIT: Duration = Duration::from_secs(1);
 /// Patience begins anew when so much less is missing, bytes.
-const PROGRESS_BYTES: u64 = 1 << 20;
+pub(super) const PROGRESS_BYTES: u64 = 1 << 20;
 
 /// What the writes of a node share.
 #[derive(Default)]
@@ -95,7 +95,7 @@ impl Scratch {
         let (mut coming, all) = (Coming::new(node, own), own + bytes);
         // Where there is room for all, none waits for another.
         let is_tight = all as u64 > node.spare_beside(own);
-        let turn = if is_tight { timeout(TURN_WAIT, Arc::clone(turn).lock_owned()).await.ok() } else { None };
+        let turn = if is_tight { wait_for_turn(turn).await } else { None };
         if !coming.may_grow_to(all).await {
             return Err(OUT_OF_MEMORY);
         }
@@ -124,12 +124,16 @@ fn is_free(node: &Node, bytes: usize) -> bool {
 }
 
 /// What one write may take where keys may go, bytes.
-fn most(node: &Node) -> usize {
+pub(super) fn most(node: &Node) -> usize {
     node.spare_beside(0).max(node.room_for_data() / ROOM_PART) as usize
 }
 
-/// Waits until so many bytes more may be resident, for as long as that gets nearer.
-async fn wait_for_room(node: &Node, bytes: usize) {
+pub(super) async fn wait_for_turn(turn: &Arc<Mutex<()>>) -> Option<OwnedMutexGuard<()>> {
+    timeout(TURN_WAIT, Arc::clone(turn).lock_owned()).await.ok()
+}
+
+/// Waits until so many bytes more may be resident, for as long as that gets nearer; false if it was in vain.
+pub(super) async fn wait_for_room(node: &Node, bytes: usize) -> bool {
     let excused_until = &node.limit.scratches.excused_until;
     let (mut least, mut since) = (u64::MAX, node.clock().now());
     loop {
@@ -141,7 +145,7 @@ async fn wait_for_room(node: &Node, bytes: usize) {
             excused_until.store((now + EXCUSE).0, Relaxed);
         }
         if missing == 0 || now.0 < excused_until.load(Relaxed) {
-            return;
+            return missing == 0;
         }
         sleep(BRIM_LOOK).await;
     }

@@ -1,0 +1,150 @@
+//! Room for a write under a memory limit, here and at its copies.
+//!
+//! For: whether there is any, and what has to be made before a long write runs.
+//! Not here: how it is made (`store::limit`), how copies are asked (`replication::promise`), the wait (`turn`).
+
+use std::sync::Arc;
+
+use korum_protocol::command::CommandSpec;
+use korum_protocol::map::PartitionId;
+use korum_protocol::peer::piece::PIECE_BYTES;
+use korum_protocol::resp::Args;
+
+use super::caller::Caller;
+use super::route::Port;
+use crate::command::{Prospect, kept_places};
+use crate::node::Node;
+use crate::replication::follow::STORED_TIMES;
+use crate::replication::link::Link;
+use crate::replication::primary::Primary;
+use crate::replication::promise::{self, ASKING_BYTES_MIN, Demand, Promise};
+use crate::store::Source;
+use crate::store::limit::{Coming, OUT_OF_MEMORY_THERE, Pin, Room, Scratch};
+
+/// For this part of its time a write waits for the answers of its copies: the rest is for its own way there.
+const ASKING_PART: u32 = 2;
+
+/// A command of a batch, on one partition.
+pub(super) type Which = (usize, PartitionId);
+
+/// Room that has to be made before a write runs.
+pub(super) struct Need {
+    which: Which,
+    /// Of its request.
+    request_bytes: usize,
+    /// What it takes here to make its result, bytes.
+    scratch: usize,
+    /// So many of them it names in its request, and would make room for once more.
+    growth: usize,
+    /// Who is to be asked, and for what.
+    copies: Option<(Vec<Arc<Link>>, Demand)>,
+    _sources: Arc<Pin>,
+}
+
+/// That room, or why there is none. It is free again when this is dropped.
+pub(super) struct RoomMade {
+    pub which: Which,
+    /// Bytes that the command is known to bring, and has room for here.
+    growth: usize,
+    /// All copies that were to be asked have said that they have room.
+    pub is_promised: bool,
+    refusal: Option<&'static str>,
+    _promises: Vec<Promise>,
+    _scratch: Scratch,
+}
+
+impl Need {
+    /// Of a command that is `known` to bring so many bytes, if it brings any. To be called under its partition's lock.
+    #[inline]
+    pub(super) fn of(
+        node: &Node,
+        which: Which,
+        prospect: &Prospect<'_>,
+        primary: &Primary,
+        known: Option<usize>,
+        is_lengthy: bool,
+    ) -> Option<Self> {
+        let request_bytes = prospect.args.bytes();
+        let copies = known.filter(|_| primary.is_followed()).and_then(|known| {
+            let demand = demand(prospect, known)?;
+            let links = primary.links_to_ask(demand.stored + demand.scratch);
+            (!links.is_empty()).then_some((links, demand))
+        });
+        let scratch = match is_lengthy && node.live.maxmemory() > 0 {
+            true => prospect.scratch_bytes().max(node.scratch_of(prospect.spec.id)),
+            false => 0,
+        };
+        (scratch > 0 || copies.is_some()).then(|| Self {
+            which,
+            request_bytes,
+            scratch,
+            growth: known.unwrap_or(0).saturating_sub(request_bytes),
+            copies,
+            _sources: node.limit.pins.pin(which.1, prospect.stored_keys()),
+        })
+    }
+
+    /// Waits for it, for a bounded time. Safe to drop.
+    pub(super) async fn meet(&self, node: &Arc<Node>) -> RoomMade {
+        let both =
+            async { Ok((self.ask_copies(node).await?, Scratch::for_result(node, self.scratch).await?)) };
+        let both = both.await;
+        let refusal = both.as_ref().err().copied();
+        let (promises, scratch) = both.unwrap_or_default();
+        RoomMade {
+            which: self.which,
+            growth: scratch.bytes().min(self.growth),
+            is_promised: self.copies.as_ref().is_some_and(|(links, _)| links.len() == promises.len()),
+            refusal,
+            _promises: promises,
+            _scratch: scratch,
+        }
+    }
+
+    async fn ask_copies(&self, node: &Arc<Node>) -> Result<Vec<Promise>, &'static str> {
+        let Some((links, demand)) = &self.copies else { return Ok(Vec::new()) };
+        // Others would take the room that was made for it here.
+        let _request = Coming::new(node, self.request_bytes);
+        let patience = node.config().limits.patience(self.request_bytes) / ASKING_PART;
+        promise::ask(links, *demand, patience).await.ok_or(OUT_OF_MEMORY_THERE)
+    }
+}
+
+/// What a write takes at a replica, if that is enough to ask for.
+#[inline]
+fn demand(prospect: &Prospect<'_>, known: usize) -> Option<Demand> {
+    let result = prospect.result_bytes();
+    (known + result >= ASKING_BYTES_MIN).then(|| {
+        let Prospect { spec, args, .. } = prospect;
+        let is_one_value = kept_places(spec.id).is_some_and(|(first, step)| {
+            args.iter().skip(first).step_by(step).any(|value| Source::shares(value.len(), args.bytes()))
+        });
+        let copied =
+            if is_one_value { 0 } else { args.bytes() } + if prospect.makes_string() { 0 } else { result };
+        Demand { stored: known + result, scratch: STORED_TIMES * copied }
+    })
+}
+
+/// Whether there is room for a command that is `known` to bring so many bytes, here and at the copies, beside what was
+/// `made` for it.
+#[inline]
+pub(super) fn room_for(
+    node: &Node,
+    id: PartitionId,
+    spec: &CommandSpec,
+    args: &Args<'_>,
+    caller: Caller,
+    known: usize,
+    made: Option<&RoomMade>,
+) -> Room {
+    if let Some(why) = made.and_then(|made| made.refusal) {
+        return Room::None(why);
+    }
+    let bytes = known + node.surplus_of(spec.id);
+    let is_own_frame = caller.port == Port::Forwarded && args.bytes() >= PIECE_BYTES;
+    let missing = bytes.saturating_sub(made.map_or(0, |made| made.growth));
+    match node.room(missing, if is_own_frame { args.bytes() } else { 0 }) {
+        Room::Enough if !made.is_some_and(|made| made.is_promised) => node.room_on_copies(id, bytes),
+        here => here,
+    }
+}
