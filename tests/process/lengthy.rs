@@ -361,8 +361,10 @@ fn what_was_given_up_in_the_line_does_not_come_behind_the_next_command() {
     let mut client = patient(&cluster, primary);
     let count = sorts_in(&mut client, Duration::from_secs(3)) + 1;
     let mut line: Vec<_> = (0..count).map(|_| patient(&cluster, primary)).collect();
+    line.iter_mut().for_each(|sorter| drop(sorter.call("PING").expect("PING")));
     line.iter_mut().for_each(|sorter| sorter.send(&request(SORT)).expect("SORT"));
-    line[0].reply().expect("SORT");
+    // The only worker has read them all when it comes to this, in whichever order.
+    client.call("PING").expect("PING");
     let late = patient(&cluster, other).call(&format!("{SORT} STORE {{big}}late")).expect("an answer");
     assert!(late.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{late:?}");
     // Behind it in the line.

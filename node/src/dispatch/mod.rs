@@ -5,7 +5,8 @@
 //!    What is `plain` needs no closer look in most states of a connection.
 //! 3. `route`: where do its keys live?
 //! 4. `place`: run it here at once (`local`), or leave a task; `split` takes multi-key commands apart.
-//! 5. `finish`: wait once, for acknowledgements (`settle`) and for other nodes (`remote`); what is lengthy has its `turn`.
+//! 5. `finish`: wait once, for acknowledgements (`settle`) and for other nodes (`remote`); what is lengthy has its `turn`,
+//!    and so has a long write that needs `room`.
 //! 6. `assemble`: the replies, in request order; `count`: what was run, for the statistics.
 //!
 //! `GET` and `SET` of short strings run in rows (`short`); the `GET`s of many clients at once in a `glance`.
