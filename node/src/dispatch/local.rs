@@ -2,7 +2,8 @@
 //!
 //! For: whether it may run now, running it under the lock, sending its effects to the copies, and noting what its answer
 //! waits for.
-//! Not here: where it belongs (`place`), room for it (`room`), what it does (`execute`), the waiting itself (`finish`), rows (`short`).
+//! Not here: where it belongs (`place`), room for it (`room`), what it does (`execute`), the waiting itself (`finish`),
+//! rows (`short`).
 
 use std::time::Duration;
 

@@ -186,13 +186,13 @@ async fn with_signs_of_life(
     tokio::pin!(applying);
     loop {
         tokio::select! {
-                    biased;
-                    applied = &mut applying => return applied,
-                    () = tokio::time::sleep(SIGN_OF_LIFE) => {
-                        let sign = answer(node, sender, writer, last, node.is_at_brim(), Vec::new());
-        sign.await.map_err(|error| error.to_string())?;
-                    }
-                }
+            biased;
+            applied = &mut applying => return applied,
+            () = tokio::time::sleep(SIGN_OF_LIFE) => {
+                let sign = answer(node, sender, writer, last, node.is_at_brim(), Vec::new());
+                sign.await.map_err(|error| error.to_string())?;
+            }
+        }
     }
 }
 
