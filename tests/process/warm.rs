@@ -309,7 +309,8 @@ fn a_node_that_stops_while_the_leader_hangs_leaves_it_nothing_that_is_lost_with_
 #[test]
 fn a_start_that_ends_before_it_took_part_leaves_the_copies_to_the_next_one() {
     let _alone = alone();
-    let mut cluster = Cluster::start(4);
+    // A leader that has lost its quorum listens only for its confirm window, and a node has to start within that.
+    let mut cluster = Cluster::start_with(4, &["--confirm-window", "4s", "--lease", "5s"]);
     load_keys(&cluster, 2_000);
     let status = cluster.status(0).expect("a status");
     let nodes = status["nodes"].as_array().expect("nodes");
