@@ -72,7 +72,7 @@ fn nobody_waits_for_a_large_value_of_another_partition() {
         .find(|key| cluster.primary_of(key) == 1 && !small.contains(&partition(key.clone())));
     let key = key.expect("every node is primary of some keys");
     let is_over = AtomicBool::new(false);
-    let (mut busy, mut quiet) = (Vec::new(), Vec::new());
+    let (mut busy, mut quiet) = ([Vec::new(), Vec::new()], Vec::new());
     let waits: Vec<Wait> = thread::scope(|scope| {
         let is_over = &is_over;
         let others: Vec<_> = (0..3)
@@ -94,7 +94,8 @@ fn nobody_waits_for_a_large_value_of_another_partition() {
             };
             let read = Instant::now();
             assert!(found == value, "the value comes back whole");
-            busy.extend([(began, stored), (stored, read)]);
+            busy[0].push((began, stored));
+            busy[1].push((stored, read));
             let pause = Instant::now();
             thread::sleep(Duration::from_millis(300));
             quiet.push((pause, Instant::now()));
@@ -102,15 +103,22 @@ fn nobody_waits_for_a_large_value_of_another_partition() {
         drop(ends);
         others.into_iter().flat_map(|other| other.join().expect("small commands are answered")).collect()
     });
-    let mut quiet: Vec<_> = quiet.into_iter().map(|times| longest(&waits, times)).collect();
-    quiet.sort();
-    let mut busy: Vec<_> = busy.into_iter().map(|times| longest(&waits, times)).collect();
-    busy.sort();
-    println!("longest waits beside a large value {busy:?}, without one {quiet:?}");
+    let median = |what: &str, rounds: Vec<_>| {
+        let mut waits: Vec<_> = rounds.into_iter().map(|times| longest(&waits, times)).collect();
+        waits.sort();
+        println!("longest waits beside {what}: {waits:?}");
+        waits[ROUNDS / 2]
+    };
     // On a machine where others wait that long anyway, there is that on top.
     let promise = Duration::from_millis(size(LONGEST_WAIT_MS[0], LONGEST_WAIT_MS[1]));
-    let (median, bound) = (busy[busy.len() / 2], promise + 2 * quiet[quiet.len() / 2]);
-    assert!(median < bound, "small commands waited {median:?} beside a large value, the bound is {bound:?}");
+    let bound = promise + 2 * median("nothing", quiet);
+    for (what, rounds) in ["SET", "GET"].into_iter().zip(busy) {
+        let waited = median(what, rounds);
+        assert!(
+            waited < bound,
+            "small commands waited {waited:?} beside a large {what}, the bound is {bound:?}"
+        );
+    }
 }
 
 #[test]

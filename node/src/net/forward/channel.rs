@@ -19,6 +19,8 @@ use crate::net::peer::FrameReader;
 
 /// Unsent bytes at which a peer's connection takes no more: the batch waits and tries again.
 const OUTBOX_BYTES_MAX: usize = 64 << 20;
+/// So many bytes of frames that are not cut are taken all the same: one large value alone may fill the outbox.
+const PASSING_BYTES_MAX: usize = 4 << 20;
 
 /// A batch that waits for its answers.
 struct Waiting {
@@ -75,7 +77,9 @@ struct State {
     has_lost: bool,
     /// Requests that nobody answers, in bodies of frames that are not cut.
     told: VecDeque<Rope>,
-    unsent_bytes: usize,
+    /// Bytes of both: of frames that are not cut, and of those that will be.
+    short_bytes: usize,
+    long_bytes: usize,
     /// Bytes of large ones that the writer has taken and not yet written.
     large_bytes: usize,
     /// Who waits, by the batch's id.
@@ -84,6 +88,22 @@ struct State {
 }
 
 impl State {
+    /// Is a frame of so many `bytes` taken? A long one is if `beside` more fit into the outbox.
+    fn has_room(&self, bytes: usize, beside: usize) -> bool {
+        let passes = bytes <= FRAME_BYTES && self.short_bytes + bytes <= PASSING_BYTES_MAX;
+        passes || self.short_bytes + self.long_bytes + self.large_bytes + beside <= OUTBOX_BYTES_MAX
+    }
+
+    /// The sum in which a frame of so many bytes counts until the writer takes it.
+    fn sum_for(&mut self, bytes: usize) -> &mut usize {
+        if bytes <= FRAME_BYTES { &mut self.short_bytes } else { &mut self.long_bytes }
+    }
+
+    fn push(&mut self, frame: Unsent) {
+        *self.sum_for(frame.len()) += frame.len();
+        self.unsent.push_back(frame);
+    }
+
     /// Takes answers to the requests of a batch from `first` on, and hands all of them on once none is missing. Those of a
     /// batch whose deadline has passed are heard by nobody.
     fn take(&mut self, id: u64, first: usize, mut answers: Answers) -> Result<(), &'static str> {
@@ -127,7 +147,7 @@ impl Channel {
         let mut state = self.state();
         state.large_bytes = large_bytes;
         let frame = state.unsent.pop_front()?;
-        state.unsent_bytes -= frame.len();
+        *state.sum_for(frame.len()) -= frame.len();
         Some(frame)
     }
 
@@ -144,12 +164,11 @@ impl Channel {
         let (id, (sender, receiver)) = (frame.id, oneshot::channel());
         {
             let mut state = self.state();
-            if state.is_closed || state.unsent_bytes + state.large_bytes > OUTBOX_BYTES_MAX {
+            if state.is_closed || !state.has_room(frame.len(), 0) {
                 return None;
             }
-            state.unsent_bytes += frame.len();
             state.waiting.insert(id, Waiting { count, answers: Vec::new(), sender });
-            state.unsent.push_back(frame);
+            state.push(frame);
         }
         self.appended.notify_one();
         Some((id, receiver))
@@ -160,8 +179,7 @@ impl Channel {
         let frame = Unsent::new(id, CANCEL, &[], Rope::new());
         let mut state = self.state();
         if !state.is_closed {
-            state.unsent_bytes += frame.len();
-            state.unsent.push_back(frame);
+            state.push(frame);
         }
         drop(state);
         self.appended.notify_one();
@@ -174,21 +192,20 @@ impl Channel {
             // Whatever was lost, caches are told to trust nothing.
             return std::mem::take(&mut state.has_lost).then(track::everything);
         };
-        state.unsent_bytes -= body.len();
+        *state.sum_for(body.len()) -= body.len();
         Some(body)
     }
 
     pub(super) fn tell(&self, requests: &Rope) {
         let mut state = self.state();
-        let waiting = state.unsent_bytes + state.large_bytes;
         if state.is_closed {
             return;
         }
-        if waiting + requests.len() > OUTBOX_BYTES_MAX {
+        if !state.has_room(requests.len(), requests.len()) {
             state.has_lost = true;
             return;
         }
-        state.unsent_bytes += requests.len();
+        *state.sum_for(requests.len()) += requests.len();
         match state.told.back_mut() {
             Some(last) if last.len() + requests.len() <= FRAME_BYTES => last.append(requests),
             _ => state.told.push_back(requests.clone()),
@@ -226,5 +243,23 @@ impl Channel {
     /// Dropping those who wait tells them that the outcome is unknown.
     pub(super) fn give_up(&self) {
         self.state().waiting.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_frames_pass_a_value_that_fills_the_outbox_but_not_without_end() {
+        let mut state = State { large_bytes: 2 * OUTBOX_BYTES_MAX, ..State::default() };
+        assert!(!state.has_room(FRAME_BYTES + 1, 0));
+        for _ in 0..PASSING_BYTES_MAX / FRAME_BYTES {
+            assert!(state.has_room(FRAME_BYTES, FRAME_BYTES));
+            *state.sum_for(FRAME_BYTES) += FRAME_BYTES;
+        }
+        assert!(!state.has_room(FRAME_BYTES, 0));
+        state.large_bytes = 0;
+        assert!(state.has_room(FRAME_BYTES, 0) && state.has_room(2 * OUTBOX_BYTES_MAX, 0));
     }
 }
