@@ -469,8 +469,14 @@ impl Node {
         let (id, Partition { role, keyspace, history, .. }) = (answer.partition, partition);
         let Some(primary) = role.primary_mut().filter(|primary| primary.era == answer.era) else { return };
         if primary.compared(link.peer, link, answer)
-            && let Some(sent) =
-                primary.catch_up(id, history, keyspace, link.peer, self.config().rebalance.chunk_bytes)
+            && let Some(sent) = primary.catch_up(
+                id,
+                history,
+                keyspace,
+                link.peer,
+                self.config().rebalance.chunk_bytes,
+                |_| true,
+            )
         {
             self.count_sent(&sent);
             if primary.copies.iter().any(|copy| copy.is_catching_up()) {

@@ -86,11 +86,10 @@ impl Need {
 
     /// Waits for it, for a bounded time. Safe to drop.
     pub(super) async fn meet(&self, node: &Arc<Node>) -> RoomMade {
-        let both =
-            async { Ok((self.ask_copies(node).await?, Scratch::for_result(node, self.scratch).await?)) };
-        let both = both.await;
-        let refusal = both.as_ref().err().copied();
-        let (promises, scratch) = both.unwrap_or_default();
+        let (promises, scratch, refusal) = match self.make(node).await {
+            Ok((promises, scratch)) => (promises, scratch, None),
+            Err(why) => (Vec::new(), Scratch::default(), Some(why)),
+        };
         RoomMade {
             which: self.which,
             growth: scratch.bytes().min(self.growth),
@@ -99,6 +98,10 @@ impl Need {
             _promises: promises,
             _scratch: scratch,
         }
+    }
+
+    async fn make(&self, node: &Arc<Node>) -> Result<(Vec<Promise>, Scratch), &'static str> {
+        Ok((self.ask_copies(node).await?, Scratch::for_result(node, self.scratch).await?))
     }
 
     async fn ask_copies(&self, node: &Arc<Node>) -> Result<Vec<Promise>, &'static str> {

@@ -8,6 +8,7 @@
 //! A cutover that ends this node's primacy freezes the partition first: its requests wait until the
 //! outcome is in this node's map.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,6 @@ use crate::node::Node;
 use crate::replication::copies::PeerCopy;
 use crate::replication::primary::{Offer, Offered, Settlement, Waits};
 use crate::replication::transition::LinkBook;
-use crate::store::limit::Room;
 use crate::store::{Partition, Role};
 use korum_raft::ProposeError;
 
@@ -49,6 +49,8 @@ const CUTOVER_PAUSE_STREAMING: Duration = Duration::from_secs(1);
 const PROPOSE_WAIT: Duration = Duration::from_secs(3);
 /// How long the last writes before a freeze may take to be acknowledged.
 const FREEZE_WAIT: Duration = Duration::from_secs(1);
+/// Between two warnings of one node that has no room.
+const TELL_AGAIN: Duration = Duration::from_secs(60);
 
 /// The loop's own memory: what cannot be read off the partitions.
 struct Rebalancer {
@@ -57,7 +59,6 @@ struct Rebalancer {
     /// What the map of this epoch asks for.
     planned: Epoch,
     missing: BTreeMap<PartitionId, Vec<Task>>,
-    growing: BTreeSet<NodeId>,
     cutover: Option<JoinHandle<()>>,
     /// When the last one was seen under way.
     cutover_at: Tick,
@@ -65,8 +66,8 @@ struct Rebalancer {
     silences: Silences,
     /// Partitions of which a copy is under way, at the last look.
     busy: BTreeSet<PartitionId>,
-    /// Nodes that had no room for their copies, at the last look at all partitions.
-    full: BTreeSet<NodeId>,
+    /// When the log told of nodes that have no room for their copies.
+    told_full: BTreeMap<NodeId, Tick>,
     /// When all partitions were looked at, and in which membership epoch.
     looked_at_all: Tick,
     membership_epoch: Epoch,
@@ -100,13 +101,12 @@ pub async fn run(node: Arc<Node>) {
         node: Arc::clone(&node),
         planned: Epoch(0),
         missing: BTreeMap::new(),
-        growing: BTreeSet::new(),
         cutover: None,
         cutover_at: Tick::default(),
         drop: None,
         silences: Silences::default(),
         busy: BTreeSet::new(),
-        full: BTreeSet::new(),
+        told_full: BTreeMap::new(),
         looked_at_all: Tick::default(),
         membership_epoch: Epoch(0),
     };
@@ -139,12 +139,13 @@ impl Rebalancer {
             || !stalled.is_empty()
             || self.membership_epoch != view.map.membership_epoch
             || now.since(self.looked_at_all) >= LOOK_AGAIN;
+        self.streams.hear(now);
         let mut found = Found::default();
         if is_for_all {
             (self.looked_at_all, self.membership_epoch) = (now, view.map.membership_epoch);
             (0..self.node.store().len() as PartitionId)
                 .for_each(|id| self.look_at(id, &view, &stalled, now, &mut found));
-            self.tell_of_full(std::mem::take(&mut found.full));
+            self.tell_of_full(&found.full, now);
         } else {
             self.busy.iter().for_each(|&id| self.look_at(id, &view, &stalled, now, &mut found));
         }
@@ -175,7 +176,6 @@ impl Rebalancer {
     fn plan(&mut self, view: &View) {
         if self.planned != view.map.epoch {
             self.planned = view.map.epoch;
-            self.growing = plan::growing(view);
             self.missing.clear();
             for task in plan::tasks(view, self.node.id()) {
                 if task.already_holds {
@@ -243,9 +243,8 @@ impl Rebalancer {
         }
         for copy in primary.copies.iter() {
             if let Some(link) = copy.link().filter(|_| copy.is_catching_up()) {
-                let needs_room =
-                    self.growing.contains(&copy.node) && copy.may_wait_for_room() && !keyspace.is_empty();
-                if needs_room && matches!(self.node.limit.peers.room_for_copy(link, now), Room::None(_)) {
+                let needs_room = copy.may_wait_for_room() && !keyspace.is_empty();
+                if needs_room && self.streams.has_no_room(&self.node, id, link, now) {
                     found.full.insert(copy.node);
                     continue;
                 }
@@ -277,14 +276,17 @@ impl Rebalancer {
         }
     }
 
-    fn tell_of_full(&mut self, full: BTreeSet<NodeId>) {
-        for peer in full.difference(&self.full) {
-            tracing::warn!(
-                ?peer,
-                "copies wait for a node that has no room for them: raise its maxmemory, add a node, or delete keys"
-            );
+    fn tell_of_full(&mut self, full: &BTreeSet<NodeId>, now: Tick) {
+        self.told_full.retain(|_, told| now.since(*told) < TELL_AGAIN);
+        for &peer in full {
+            if let Entry::Vacant(untold) = self.told_full.entry(peer) {
+                untold.insert(now);
+                tracing::warn!(
+                    ?peer,
+                    "copies wait for a node that has no room for them: raise its maxmemory, add a node, or delete keys"
+                );
+            }
         }
-        self.full = full;
     }
 
     /// Peers that owe acknowledgements and have been silent for too long.

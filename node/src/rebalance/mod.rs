@@ -2,8 +2,9 @@
 //!
 //! For: making the exceptions of the map's holders disappear.
 //! Next: `plan` says what is to be moved, `execute` moves it, `streams` sends the chunks, `throttle` and `window`
-//! say how fast.
+//! say how fast, `asking` finds room for long ones.
 
+mod asking;
 pub mod execute;
 pub mod plan;
 mod silence;

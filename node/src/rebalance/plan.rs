@@ -4,32 +4,8 @@
 //! Not here: streams, throttles, proposals; the look ahead before an operator acts (`admin::forecast`).
 //! Next: `execute` carries tasks out and makes no choices.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::{Move, PartitionId, View};
-
-/// The nodes whose new copies wait while they have no room: those that are to hold over a sixteenth more than they do.
-///
-/// Less than that keeps within a tenth above `maxmemory`, and lets full nodes swap partitions, or one take another's place.
-/// Nothing waits while all members are up and copies are missing: then one takes back what it had before it started again.
-#[must_use]
-pub fn growing(view: &View) -> BTreeSet<NodeId> {
-    let is_short = view.exceptions().any(|(_, row)| row.holders.len() < row.replica_set.len());
-    if is_short && view.map.nodes.values().all(|record| record.is_up()) {
-        return BTreeSet::new();
-    }
-    let mut counts = BTreeMap::<NodeId, (usize, usize)>::new();
-    for row in view.table.rows.iter() {
-        row.holders.iter().for_each(|&node| counts.entry(node).or_default().0 += 1);
-        row.replica_set.iter().for_each(|&node| counts.entry(node).or_default().1 += 1);
-    }
-    counts
-        .into_iter()
-        .filter(|&(_, (held, wanted))| wanted > held + held / 16)
-        .map(|(node, _)| node)
-        .collect()
-}
 
 #[cfg(test)]
 mod tests;

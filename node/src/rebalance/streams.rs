@@ -2,18 +2,22 @@
 //!
 //! For: sending a little at a time, as far as throttle, windows and the memory of targets allow, without a look at any
 //! other partition.
-//! Not here: finding those that wait (`execute`), what a chunk is (`replication::primary`).
+//! Not here: finding those that wait (`execute`), what a chunk is (`replication::primary`), room for a long one (`asking`).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use korum_protocol::map::PartitionId;
 
+use super::asking::Questions;
 use super::throttle::Throttle;
 use super::window::Window;
+use crate::env::Tick;
 use crate::node::Node;
 use crate::replication::copies::PeerCopy;
 use crate::replication::link::Link;
+use crate::replication::primary::Sent;
+use crate::replication::promise::ASKING_BYTES_MIN;
 use crate::store::limit::Room;
 use crate::store::{Partition, Role};
 
@@ -21,6 +25,7 @@ use crate::store::{Partition, Role};
 const SLICE_BYTES: usize = 64 << 10;
 
 /// A copy that waits for a repair or a chunk.
+#[derive(Clone)]
 pub struct Stream {
     /// Of which.
     pub partition: PartitionId,
@@ -30,10 +35,37 @@ pub struct Stream {
     pub needs_room: bool,
 }
 
+impl Stream {
+    /// Sends the next repair, or the next chunk if its bytes fit. `held` is its partition.
+    pub(super) fn send(
+        &self,
+        node: &Node,
+        held: &mut Partition,
+        fits: impl FnOnce(usize) -> bool,
+    ) -> Option<Sent> {
+        if !self.is_waiting(held) {
+            return None;
+        }
+        let Partition { role: Role::Primary(primary), history, keyspace, .. } = held else { return None };
+        let chunk_bytes = node.config().rebalance.chunk_bytes;
+        let sent = primary.catch_up(self.partition, history, keyspace, self.link.peer, chunk_bytes, fits)?;
+        node.count_sent(&sent);
+        Some(sent)
+    }
+
+    fn is_waiting(&self, held: &Partition) -> bool {
+        let waits = |copy: &PeerCopy| {
+            copy.is_catching_up() && copy.link().is_some_and(|link| Arc::ptr_eq(link, &self.link))
+        };
+        held.as_primary().is_some_and(|primary| primary.copies.iter().any(waits))
+    }
+}
+
 /// All streams of a node.
 pub struct Streams {
     throttle: Throttle,
     window: Window,
+    questions: Questions,
     waiting: Vec<Stream>,
 }
 
@@ -42,7 +74,7 @@ impl Streams {
     #[must_use]
     pub fn new(node: &Node) -> Self {
         let throttle = Throttle::new(node.config().rebalance.bytes_per_second, node.clock().now());
-        Self { throttle, window: Window::default(), waiting: Vec::new() }
+        Self { throttle, window: Window::default(), questions: Questions::default(), waiting: Vec::new() }
     }
 
     /// These wait, and no others; the first are served first.
@@ -63,37 +95,56 @@ impl Streams {
         self.throttle.wait()
     }
 
+    /// Has a new copy to wait for longer, since its node is full or has refused its next chunk?
+    #[must_use]
+    pub fn has_no_room(&self, node: &Node, id: PartitionId, link: &Arc<Link>, now: Tick) -> bool {
+        self.questions.is_refused(id, link)
+            || matches!(node.limit.peers.room_for_copy(link, now), Room::None(_))
+    }
+
+    /// Takes note of what has become of the long chunks for which room was asked.
+    pub fn hear(&mut self, now: Tick) {
+        self.questions.hear(now, |link, sent| {
+            self.throttle.take(sent.bytes);
+            self.window.add(link, sent.place, sent.bytes);
+        });
+    }
+
     /// Sends a repair or a chunk to each copy that has room for it, until the slice is full.
-    pub fn send_slice(&mut self, node: &Node) {
-        let config = node.config();
-        self.throttle.limit(config.rebalance.bytes_per_second);
+    pub fn send_slice(&mut self, node: &Arc<Node>) {
+        self.throttle.limit(node.config().rebalance.bytes_per_second);
         let now = node.clock().now();
         self.throttle.refill(now);
+        self.hear(now);
         let mut bytes = 0;
-        self.waiting.retain(|Stream { partition: id, link, needs_room }| {
+        self.waiting.retain(|stream| {
+            let Stream { partition: id, link, needs_room } = stream;
             if bytes >= SLICE_BYTES || !self.throttle.has_room() || !self.window.has_room(link) {
                 return true;
             }
-            if *needs_room && node.limit.peers.room_for_copy(link, now) != Room::Enough {
+            if *needs_room && self.questions.is_refused(*id, link) {
+                return false;
+            }
+            if *needs_room
+                && (self.questions.is_open(link) || node.limit.peers.room_for_copy(link, now) != Room::Enough)
+            {
                 return true;
             }
             let Some(mut held) = node.store().try_lock(*id) else { return true };
-            let Partition { role: Role::Primary(primary), history, keyspace, .. } = &mut *held else {
-                return false;
+            let fits = |length| {
+                let asks = *needs_room && length >= ASKING_BYTES_MIN && link.needs_promise(length);
+                if asks {
+                    bytes += length;
+                    self.questions.ask(node, stream, length);
+                }
+                !asks
             };
-            let waits = |copy: &PeerCopy| {
-                copy.is_catching_up() && copy.link().is_some_and(|it| Arc::ptr_eq(it, link))
-            };
-            if primary.copies.iter().any(waits)
-                && let Some(sent) =
-                    primary.catch_up(*id, history, keyspace, link.peer, config.rebalance.chunk_bytes)
-            {
+            if let Some(sent) = stream.send(node, &mut held, fits) {
                 bytes += sent.bytes;
                 self.throttle.take(sent.bytes);
                 self.window.add(link, sent.place, sent.bytes);
-                node.count_sent(&sent);
             }
-            primary.copies.iter().any(waits)
+            stream.is_waiting(&held)
         });
     }
 }

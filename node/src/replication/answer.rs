@@ -59,8 +59,30 @@ impl Acknowledged {
 pub struct Shortage {
     /// So much is to go for now, bytes.
     pub bytes: u64,
-    /// What is to come waits until that has gone.
-    pub is_pressing: bool,
+    /// How bad it is.
+    pub degree: Degree,
+}
+
+/// How far a replica is above its limit. What holds for one degree holds for those behind it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Degree {
+    /// Keys go, and nothing waits for that.
+    Slight = 1,
+    /// Writes wait until keys have gone, and new copies wait for a moment.
+    Pressing,
+    /// Since version 15: it has more than writes could have brought, and new copies wait for good.
+    Full,
+    /// Since version 15: those that are begun are given up when they are written.
+    Overfull,
+}
+
+impl Degree {
+    const ALL: [Self; 4] = [Self::Slight, Self::Pressing, Self::Full, Self::Overfull];
+
+    /// The worst that a version of the peer protocol knows.
+    fn worst(version: u8) -> Self {
+        if version >= FULL_SINCE { Self::Overfull } else { Self::Pressing }
+    }
 }
 
 /// What a replica says.
@@ -84,6 +106,8 @@ pub const SHORTAGE_SINCE: u8 = 11;
 const CREDIT_SINCE: u8 = 12;
 /// The first in which it has pieces held back.
 const BRIM_SINCE: u8 = 14;
+/// The first in which it says that it is full.
+const FULL_SINCE: u8 = 15;
 /// Stands for a credit without a bound.
 const UNBOUNDED: u64 = u64::MAX;
 
@@ -95,7 +119,7 @@ impl Answer {
         out.put_u64(self.acknowledged.small);
         out.put_u64(self.acknowledged.large);
         if version >= SHORTAGE_SINCE {
-            out.put_u8(self.shortage.map_or(0, |shortage| 1 + u8::from(shortage.is_pressing)));
+            out.put_u8(self.shortage.map_or(0, |shortage| shortage.degree.min(Degree::worst(version)) as u8));
             self.shortage.iter().for_each(|shortage| out.put_u64(shortage.bytes));
         }
         if version >= CREDIT_SINCE {
@@ -126,17 +150,15 @@ impl Answer {
         let small = input.try_get_u64().map_err(|_| Malformed)?;
         let large = input.try_get_u64().map_err(|_| Malformed)?;
         let mut answer = Self { acknowledged: Acknowledged { small, large }, ..Self::default() };
-        if version >= SHORTAGE_SINCE {
-            let is_pressing = match input.try_get_u8().map_err(|_| Malformed)? {
-                0 => None,
-                1 => Some(false),
-                2 => Some(true),
-                _ => return Err(Malformed),
+        if version >= SHORTAGE_SINCE
+            && let Some(at) = input.try_get_u8().map_err(|_| Malformed)?.checked_sub(1)
+        {
+            let degree = match *Degree::ALL.get(usize::from(at)).ok_or(Malformed)? {
+                // It has no other word for that.
+                Degree::Pressing if version < FULL_SINCE => Degree::Full,
+                degree => degree,
             };
-            if let Some(is_pressing) = is_pressing {
-                let bytes = input.try_get_u64().map_err(|_| Malformed)?;
-                answer.shortage = Some(Shortage { bytes, is_pressing });
-            }
+            answer.shortage = Some(Shortage { bytes: input.try_get_u64().map_err(|_| Malformed)?, degree });
         }
         if version >= CREDIT_SINCE {
             answer.credit =
@@ -187,7 +209,7 @@ mod tests {
             },
         ];
         let acknowledged = Acknowledged { small: 9, large: 4 };
-        let shortage = Some(Shortage { bytes: 1 << 40, is_pressing: true });
+        let shortage = Some(Shortage { bytes: 1 << 40, degree: Degree::Full });
         for (version, shortage, credit, is_at_brim, head) in [
             (10, None, None, false, 16),
             (11, None, None, false, 17),
@@ -207,5 +229,16 @@ mod tests {
         }
         let told = Answer { acknowledged, shortage, credit: Some(1), ..Answer::default() }.encode(10);
         assert_eq!(Answer::decode(&told, 10).map(|answer| answer.shortage), Ok(None));
+    }
+
+    #[test]
+    fn an_earlier_release_has_one_word_for_all_that_is_pressing() {
+        let heard = |degree, version| {
+            let answer = Answer { shortage: Some(Shortage { bytes: 1, degree }), ..Answer::default() };
+            Answer::decode(&answer.encode(version), version).unwrap().shortage.unwrap().degree
+        };
+        assert_eq!(Degree::ALL.map(|degree| heard(degree, VERSION)), Degree::ALL);
+        let earlier = Degree::ALL.map(|degree| heard(degree, FULL_SINCE - 1));
+        assert_eq!(earlier, [Degree::Slight, Degree::Full, Degree::Full, Degree::Full]);
     }
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::PartitionId;
 
-use super::answer::Standing;
+use super::answer::{Degree, Standing};
 use super::history::History;
 use super::link::{Lane, Link, Place};
 use super::message::{Body, Message};
@@ -160,12 +160,18 @@ impl PeerCopy {
         if let Stage::Streaming { parts, .. } = &self.stage { *parts } else { None }
     }
 
-    /// Nobody waits for it, and its node takes far less than is written.
+    /// It is sent the effects of writes, or some of them.
+    pub(super) fn is_fed(&self) -> bool {
+        matches!(self.stage, Stage::Live { .. } | Stage::Streaming { .. }) && !self.is_unsent()
+    }
+
+    /// Nobody waits for it, and its node takes far less than is written, or has no room for the rest of it.
     #[inline]
     pub(super) fn is_outrun(&self) -> bool {
-        let is_fed =
-            || matches!(self.stage, Stage::Live { .. } | Stage::Streaming { .. }) && !self.is_unsent();
-        !self.is_required && is_fed() && self.link().is_some_and(|link| link.overflows())
+        let is_too_much = |link: &Arc<Link>| {
+            link.overflows() || self.is_new && self.is_catching_up() && link.is_short(Degree::Overfull)
+        };
+        !self.is_required && self.is_fed() && self.link().is_some_and(is_too_much)
     }
 
     /// Everything sent was acknowledged.

@@ -123,8 +123,8 @@ async fn follow_frames(
             is_due = true;
         }
         is_due |= arrivals.note(connection.reader.begun());
-        let is_arriving = arrivals.count();
-        pledge.note(last.large, arrivals.come());
+        let come = arrivals.come();
+        pledge.note(last.large, come);
         // The primary is told, and this end reads on: what is evicted for this node comes the same way.
         let are_held = !pledge.has_room() && arrivals.are_held();
         is_due |= are_held != std::mem::replace(&mut were_held, are_held);
@@ -137,7 +137,7 @@ async fn follow_frames(
         }
         is_due = tokio::select! {
             biased;
-            verdict = pledge.verdict(is_arriving) => {
+            verdict = pledge.verdict(come.is_some()) => {
                 connection.writer.send(VERDICT, &verdict).await.map_err(text)?;
                 true
             }
@@ -155,7 +155,7 @@ async fn follow_frames(
             _ = signs_of_life.tick() => aside.is_busy() || node.live.maxmemory() > 0,
             _ = still_short.tick(), if was_short || pledge.is_making() => true,
             () = async { tokio::time::sleep(BRIM_LOOK).await }, if are_held => false,
-            () = arrivals.lapse(), if is_arriving => true,
+            () = arrivals.lapse(), if come.is_some() => true,
         };
     }
 }

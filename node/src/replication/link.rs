@@ -2,7 +2,7 @@
 //!
 //! For: appending messages under a partition's lock, in that order onto the wire, and waiting for
 //! acknowledgements by position.
-//! Not here: frames (`outbox`), sockets (`session`), what a message says (`message`).
+//! Not here: frames (`outbox`), the queue of those who wait (`watermark`), sockets (`session`), what a message says (`message`).
 //!
 //! A link has two lanes, each an ordered stream with positions of its own: position `n` is the `n`-th message of
 //! its lane, and one number acknowledges everything before it in that lane, whatever the partition. Large messages, and
@@ -11,21 +11,21 @@
 //! partition: while the last message of a partition in the large lane is not acknowledged, its next ones follow it
 //! there; and nothing of the large lane begins before the small messages that were appended earlier are taken.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
-use super::answer::Acknowledged;
+use super::answer::{Acknowledged, Degree};
 use super::credit::Balance;
 use super::message::Message;
 use super::outbox::{Outbox, written};
 use super::promise::Asker;
 use super::stopwatch::Stopwatch;
+use super::watermark::Watermark;
 use crate::env::Tick;
 
 /// Pending bytes at which a lane takes no more writes until the peer reads, bytes: several round
@@ -78,8 +78,7 @@ struct Track {
     /// The [`Balance`] of short writes in it.
     balance: AtomicU8,
     taken: AtomicU64,
-    acknowledged: AtomicU64,
-    waiters: Mutex<BTreeMap<(u64, u64), oneshot::Sender<()>>>,
+    acknowledged: Watermark,
 }
 
 /// Two ordered streams of messages to one run of one peer. Never mended: a new connection is a new link.
@@ -103,7 +102,8 @@ pub struct Link {
     heard: AtomicU64,
     broken: AtomicBool,
     is_at_brim: AtomicBool,
-    waiter_ids: AtomicU64,
+    /// The [`Degree`] of the peer's shortage; 0 is none.
+    shortage: AtomicU8,
     rechecks: AtomicU64,
     questions: AtomicU64,
 }
@@ -143,7 +143,7 @@ impl Link {
             heard: AtomicU64::new(0),
             broken: AtomicBool::new(false),
             is_at_brim: AtomicBool::new(false),
-            waiter_ids: AtomicU64::new(0),
+            shortage: AtomicU8::new(0),
             rechecks: AtomicU64::new(0),
             questions: AtomicU64::new(0),
         }
@@ -320,6 +320,17 @@ impl Link {
         }
     }
 
+    /// Is the peer as short of memory as this, or shorter, by its last word?
+    #[must_use]
+    pub fn is_short(&self, degree: Degree) -> bool {
+        self.shortage.load(Ordering::Relaxed) >= degree as u8
+    }
+
+    /// That is its word now.
+    pub fn note_shortage(&self, degree: Option<Degree>) {
+        self.shortage.store(degree.map_or(0, |degree| degree as u8), Ordering::Relaxed);
+    }
+
     /// The lane that a small message goes to whose partition's last one is at `sent`.
     #[must_use]
     pub fn lane_after(&self, sent: Place) -> Lane {
@@ -340,14 +351,13 @@ impl Link {
     /// The peer has applied the message at `place`, and everything before it about its partition.
     #[must_use]
     pub fn has_acknowledged(&self, place: Place) -> bool {
-        self.track(place.lane).acknowledged.load(Ordering::Acquire) >= place.position
+        self.track(place.lane).acknowledged.position() >= place.position
     }
 
     /// The last positions that the peer has acknowledged.
     #[must_use]
     pub fn acknowledged(&self) -> Acknowledged {
-        let [small, large] =
-            [&self.small, &self.large].map(|track| track.acknowledged.load(Ordering::Acquire));
+        let [small, large] = [&self.small, &self.large].map(|track| track.acknowledged.position());
         Acknowledged { small, large }
     }
 
@@ -415,7 +425,7 @@ impl Link {
             }
         }
         for (lane, position) in both {
-            self.track(lane).acknowledge(position);
+            self.track(lane).acknowledged.raise(position);
         }
         Ok(())
     }
@@ -432,8 +442,8 @@ impl Link {
     pub fn recheck(&self) {
         // Counted first: who registers after its lane was cleared sees the count.
         self.rechecks.fetch_add(1, Ordering::AcqRel);
-        lock(&self.small.waiters).clear();
-        lock(&self.large.waiters).clear();
+        self.small.acknowledged.wake_all();
+        self.large.acknowledged.wake_all();
     }
 
     /// How often everyone was asked to look again. To be read under the lock of the partition whose answer waits,
@@ -448,53 +458,8 @@ impl Link {
     /// # Errors
     /// When the link broke first, or `recheck` asked to look again since there were `rechecks`.
     pub async fn wait(&self, place: Place, rechecks: u64) -> Result<(), Broken> {
-        if self.has_acknowledged(place) {
-            return Ok(());
-        }
-        let track = self.track(place.lane);
-        let (sender, receiver) = oneshot::channel();
-        let key = (place.position, self.waiter_ids.fetch_add(1, Ordering::Relaxed));
-        {
-            let mut waiters = lock(&track.waiters);
-            // Checked under the lock that `acknowledge` and `break_off` take after they have stored.
-            if self.has_acknowledged(place) {
-                return Ok(());
-            }
-            if self.is_broken() || self.rechecks() != rechecks {
-                return Err(Broken);
-            }
-            waiters.insert(key, sender);
-        }
-        let _removed_if_dropped = Registered { track, key };
-        receiver.await.map_err(|_| Broken)
-    }
-}
-
-impl Track {
-    fn acknowledge(&self, position: u64) {
-        if self.acknowledged.fetch_max(position, Ordering::AcqRel) >= position {
-            return;
-        }
-        let mut waiters = lock(&self.waiters);
-        let rest = waiters.split_off(&(position + 1, 0));
-        let released = std::mem::replace(&mut *waiters, rest);
-        drop(waiters);
-        for (_, waiter) in released {
-            // A receiver that is gone no longer cares.
-            let _ = waiter.send(());
-        }
-    }
-}
-
-/// A waiter's place in the queue, given up when the waiting future is dropped.
-struct Registered<'a> {
-    track: &'a Track,
-    key: (u64, u64),
-}
-
-impl Drop for Registered<'_> {
-    fn drop(&mut self) {
-        lock(&self.track.waiters).remove(&self.key);
+        let is_in_vain = || self.is_broken() || self.rechecks() != rechecks;
+        self.track(place.lane).acknowledged.wait(place.position, is_in_vain).await.then_some(()).ok_or(Broken)
     }
 }
 

@@ -15,6 +15,7 @@ pub mod waits;
 pub mod stopwatch;
 pub mod credit;
 pub mod promise;
+mod watermark;
 pub mod link;
 pub mod links;
 pub mod message;

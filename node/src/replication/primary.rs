@@ -124,10 +124,11 @@ impl Primary {
         })
     }
 
-    /// The links of required copies that are to be asked before a write that takes so many bytes there.
+    /// The links of copies that are to be asked before a write that takes so many bytes there.
     #[must_use]
     pub fn links_to_ask(&self, bytes: usize) -> Vec<Arc<Link>> {
-        let links = self.copies.iter().filter(|copy| copy.is_required).filter_map(PeerCopy::link);
+        let copies = self.copies.iter().filter(|copy| copy.is_required || copy.is_fed());
+        let links = copies.filter_map(PeerCopy::link);
         links.filter(|link| link.needs_promise(bytes)).cloned().collect()
     }
 
@@ -181,6 +182,11 @@ impl Primary {
                     }
                     if let Some(changes) = parts.and_then(|id| keyspace.take_part_changes(id)) {
                         let body = Body::Part { begins: false, bytes: &changes };
+                        link.append(&Message { partition, era, body });
+                    }
+                    if parts.take_if(|id| !keyspace.has_parts(*id)).is_some() {
+                        // Its parts are dropped there now: the next chunk may wait for their room.
+                        let body = Body::Part { begins: true, bytes: &Rope::new() };
                         link.append(&Message { partition, era, body });
                     }
                 }
@@ -278,6 +284,12 @@ impl Primary {
             Stage::Comparing { link, question } if Arc::ptr_eq(link, on) && *question == answer.question => {
                 let link = Arc::clone(on);
                 copy.is_new = answer.standing.is_none();
+                if copy.may_wait_for_room() {
+                    // What is there is of no use, and would take the room that it waits for.
+                    let (from, to) = (HashPosition::START.get(), HashPosition::END.get());
+                    let body = Body::Chunk { from, to, services: Vec::new(), bytes: &Rope::new() };
+                    link.append(&Message { partition: answer.partition, era: self.era, body });
+                }
                 copy.stage = match answer.standing {
                     Some(standing) => Stage::Behind { link, standing },
                     None => Stage::Streaming { link, next: HashPosition::START, parts: None },
@@ -299,7 +311,8 @@ impl Primary {
     }
 
     /// Sends a copy that is not in step all that it lacks, or, if that is too much or not known, the next chunk of
-    /// a stream. `None`, with nothing sent, when the copy is not waiting for anything (any more).
+    /// a stream. `None`, with nothing sent, when the copy is not waiting for anything (any more), or when `fits` says no to
+    /// the bytes of a chunk or part.
     pub fn catch_up(
         &mut self,
         partition: PartitionId,
@@ -307,6 +320,7 @@ impl Primary {
         keyspace: &mut Keyspace,
         node: NodeId,
         chunk_bytes: usize,
+        fits: impl FnOnce(usize) -> bool,
     ) -> Option<Sent> {
         let era = self.era;
         let copy = self.copies.iter_mut().find(|copy| copy.node == node)?;
@@ -336,9 +350,17 @@ impl Primary {
         };
         let (mut entries, mut part) = (Rope::new(), Rope::new());
         let chunk = match *parts {
-            None => keyspace.read_chunk(*next, chunk_bytes, &mut entries),
+            None => {
+                Some(keyspace.read_chunk(*next, chunk_bytes, &mut entries)).filter(|_| fits(entries.len()))?
+            }
             Some(id) => {
-                let is_last = keyspace.read_part(id, chunk_bytes, &mut part)?;
+                let Some(is_last) = keyspace.read_part(id, chunk_bytes, &mut part, fits) else {
+                    if begins {
+                        keyspace.keep_parts(|other| other != id);
+                        *parts = None;
+                    }
+                    return None;
+                };
                 let body = Body::Part { begins, bytes: &part };
                 let place = link.append(&Message { partition, era, body });
                 if !is_last {

@@ -192,7 +192,7 @@ fn read_all<E>(
                 while !is_last {
                     let mut part = Rope::new();
                     // Nobody removes it: the partition is locked.
-                    is_last = keyspace.read_part(id, chunk_bytes, &mut part).unwrap_or(true);
+                    is_last = keyspace.read_part(id, chunk_bytes, &mut part, |_| true).unwrap_or(true);
                     tell(Body::Part { begins, bytes: &part })?;
                     begins = false;
                 }

@@ -64,7 +64,7 @@ use super::evict::Policy;
 use crate::admin::process;
 use crate::config::live::POLICIES;
 use crate::node::Node;
-use crate::replication::answer::Shortage;
+use crate::replication::answer::{Degree, Shortage};
 
 /// The answer to a command for which there is no room.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -94,6 +94,11 @@ const LOSS_STEP: u64 = 8;
 
 /// Above the limit by this part of it, nothing is written but by those who make room.
 const OVER_MAX: u64 = 32;
+/// A node is full when data has taken so many tenths of the room of buffers. Writes take five at most, so one that they have
+/// filled gets back all that it had before a new start, and so does one that takes its place.
+const FULL_TENTHS: u64 = 6;
+/// With so many it is overfull: writes to its unfinished copies would take it beyond the tenth.
+const OVERFULL_TENTHS: u64 = 8;
 /// This part of what the limit leaves for data stays, however much is on its way.
 const STAYING_PART: u64 = 4;
 /// A result is there so many times: as it is made, in the store, and on its way to the copies.
@@ -344,7 +349,13 @@ impl Node {
         let excess = self.excess(self.limit.here.expected())?;
         let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
         let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
-        Some(Shortage { bytes, is_pressing: excess.is_pressing() || self.limit.is_awaited() })
+        let degree = match self.used_memory().saturating_sub(excess.limit) {
+            over if over > of_buffers(excess.limit, OVERFULL_TENTHS) => Degree::Overfull,
+            over if over > of_buffers(excess.limit, FULL_TENTHS) => Degree::Full,
+            _ if excess.is_pressing() || self.limit.is_awaited() => Degree::Pressing,
+            _ => Degree::Slight,
+        };
+        Some(Shortage { bytes, degree })
     }
 
     /// Bytes of writes that each primary may have under way to this node; `None` without a limit.
@@ -433,6 +444,11 @@ impl Node {
 /// What buffers need of a limit, beside the tenth above it, bytes.
 fn reserve(limit: u64) -> u64 {
     BUFFER_BYTES.saturating_sub(limit / 10)
+}
+
+/// So many tenths of the room that buffers have under a limit, bytes.
+fn of_buffers(limit: u64, tenths: u64) -> u64 {
+    (limit / 10 + reserve(limit)) / 10 * tenths
 }
 
 /// The most that counts against a limit beside data, bytes.

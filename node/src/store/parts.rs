@@ -107,16 +107,24 @@ impl Keyspace {
     }
 
     /// Appends the next part to `out`, about `budget_bytes` and at least an item. True if it is the last one; `None`
-    /// if the collection is not there any more.
-    pub fn read_part(&mut self, id: PartsId, budget_bytes: usize, out: &mut Rope) -> Option<bool> {
+    /// if the collection is not there any more, or `fits` says no to the bytes of `out`: then that part is still to be read.
+    pub fn read_part(
+        &mut self,
+        id: PartsId,
+        budget_bytes: usize,
+        out: &mut Rope,
+        fits: impl FnOnce(usize) -> bool,
+    ) -> Option<bool> {
         let leaving = self.leaving.iter_mut().find(|leaving| leaving.id == id)?;
         let slot = self.table.find(leaving.position, &leaving.key)?;
         let out = out.copied_mut();
-        out.extend_from_slice(&leaving.changes.split());
+        out.extend_from_slice(&leaving.changes);
         let value = self.table.get(slot).value();
         let (sent, is_last) = put_part(out, &leaving.key, value, leaving.sent, budget_bytes);
-        leaving.sent = sent;
-        Some(is_last)
+        fits(out.len()).then(|| {
+            (leaving.sent, leaving.changes) = (sent, BytesMut::new());
+            is_last
+        })
     }
 
     /// What happened to the part that was sent, since this was last asked.

@@ -182,6 +182,9 @@ impl Keyspace {
             return Err(EffectError::NotOfChunk);
         }
         self.served.replace(range, services);
+        if range == HashRange::ALL && entries.is_empty() && !self.is_empty() {
+            garbage.absorb(&mut self.clear());
+        }
         let mut at = range.from;
         while at < range.until
             && let Some((segment, _)) = self.table.segment(at)

@@ -18,7 +18,7 @@
 //! | 12 | a replica says how much of large writes may be under way to it (`Answer` again) |
 //! | 13 | the reads of many clients are forwarded in one frame (the node's `dispatch::glance`) |
 //! | 14 | a replica says when no more is to come of a large frame (`Answer` again) |
-//! | 15 | a primary asks a replica for room before a long write (the node's `replication::promise`) |
+//! | 15 | a primary asks a replica for room before a long write or chunk (the node's `replication::promise`); a replica says when it is full |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;

@@ -99,7 +99,7 @@ pub fn text(status: &Value, paper: Paper) -> String {
         let advice = "nodes that left slow placement down; `korum compact` tidies up";
         facts.push(("advice", Cell::from(advice).painted(Paint::Warning)));
     }
-    if let Some(node) = nodes().find(|node| status["moving"] != 0 && is_overfull(node)) {
+    if let Some(node) = nodes().find(|node| status["moving"] != 0 && is_full(node)) {
         let advice = format!(
             "{} has no room for more copies: raise its maxmemory, add a node, or delete keys",
             address(node)
@@ -109,10 +109,11 @@ pub fn text(status: &Value, paper: Paper) -> String {
     format!("{}\n{}", paper.facts(facts), table(status).text(paper))
 }
 
-/// It is further above its limit than a node that evicts usually is (the node's `store::limit::OVER_MAX`).
-fn is_overfull(node: &Value) -> bool {
+/// It is further above its limit than writes bring a node: about there its new copies wait (the node's
+/// `store::limit::FULL_TENTHS`).
+fn is_full(node: &Value) -> bool {
     let [used, max] = ["used_memory", "maxmemory"].map(|field| node[field].as_u64().unwrap_or(0));
-    max > 0 && used.saturating_sub(max) > max / 32
+    max > 0 && used.saturating_sub(max) > max / 20
 }
 
 fn table(status: &Value) -> Table {

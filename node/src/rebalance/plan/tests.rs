@@ -5,7 +5,7 @@ use korum_protocol::map::check::check;
 use korum_protocol::map::{Addresses, LossPolicy, MapChange, Registration, View};
 use proptest::prelude::*;
 
-use super::{Task, growing, tasks};
+use super::{Task, tasks};
 
 fn registration(node: u64, weight: u8, incarnation: u64) -> Registration {
     let host = format!("node-{node}.example");
@@ -71,23 +71,6 @@ fn disturb(view: &View, kind: u8, pick: u8) -> Option<View> {
         _ => MapChange::Exclude { node, incarnation },
     };
     view.apply(&change).ok()
-}
-
-#[test]
-fn copies_wait_for_room_only_where_a_node_is_to_hold_much_more_than_before() {
-    let (view, node, incarnation) = (cluster(3, 1024, 2, 7), NodeId(3), Incarnation(1));
-    let survivors = [1, 2].map(NodeId).into();
-    assert!(growing(&view).is_empty());
-
-    let draining = view.apply(&MapChange::Drain { node }).unwrap();
-    assert_eq!(growing(&draining), survivors);
-    let nearly_done = draining.apply(&cutover(&all_tasks(&draining)[20..])).unwrap();
-    assert!(growing(&nearly_done).is_empty());
-
-    let down = view.apply(&MapChange::MarkDown { node, incarnation }).unwrap();
-    assert_eq!(growing(&down.apply(&MapChange::Exclude { node, incarnation }).unwrap()), survivors);
-    let back = down.apply(&MapChange::Register { node, registration: registration(3, 1, 2) }).unwrap();
-    assert!(!all_tasks(&back).is_empty() && growing(&back).is_empty());
 }
 
 proptest! {

@@ -59,7 +59,10 @@ impl Sim {
         }
         for target in streamed {
             for _ in 0..at_once {
-                let sent = primary.catch_up(PARTITION, history, keyspace, target, chunk_bytes);
+                // What finds no room is as if it had not been read.
+                let refused = primary.catch_up(PARTITION, history, keyspace, target, chunk_bytes, |_| false);
+                count(&mut self.sent, refused);
+                let sent = primary.catch_up(PARTITION, history, keyspace, target, chunk_bytes, |_| true);
                 count(&mut self.sent, sent);
             }
         }

@@ -96,7 +96,8 @@ impl Sim {
                 continue;
             };
             if primary.compared(link.peer, &link, answer) {
-                let sent = primary.catch_up(PARTITION, history, keyspace, link.peer, self.chunk_bytes);
+                let sent =
+                    primary.catch_up(PARTITION, history, keyspace, link.peer, self.chunk_bytes, |_| true);
                 count(&mut self.sent, sent);
             }
         }

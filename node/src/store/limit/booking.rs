@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::sleep;
 
-use super::scratch::{PROGRESS_BYTES, most, wait_for_room, wait_for_turn};
+use super::scratch::{Progress, most, wait_for_room, wait_for_turn};
 use super::{BRIM_LOOK, Coming};
 use crate::node::Node;
 
@@ -89,12 +89,9 @@ impl Drop for Booking {
 /// Waits until so many `bytes` are spare beside those that are `counted` for them; false if keys stop going before.
 /// Nothing else tells whether enough keys of other primaries have a deadline.
 async fn do_keys_go(node: &Node, bytes: u64, counted: usize) -> bool {
-    let (mut least, mut since) = (u64::MAX, node.clock().now());
+    let mut progress = Progress::default();
     while node.spare_beside(counted) < bytes {
-        let (used, now) = (node.used_memory(), node.clock().now());
-        if used.saturating_add(PROGRESS_BYTES) <= least {
-            (least, since) = (used, now);
-        } else if now.since(since) >= STANDSTILL {
+        if progress.standstill(node.used_memory(), node.clock().now()) >= STANDSTILL {
             return false;
         }
         sleep(BRIM_LOOK).await;

@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use super::reserve;
+use super::of_buffers;
 use crate::admin::process;
 use crate::env::Tick;
 use crate::node::Node;
@@ -46,7 +46,7 @@ impl Inlet {
             Self::Forward => 6,
             Self::Copy => 7,
         };
-        (limit / 10 + reserve(limit)) / 10 * tenths
+        of_buffers(limit, tenths)
     }
 }
 

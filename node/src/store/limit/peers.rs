@@ -22,7 +22,7 @@ use super::here::is_too_little;
 use super::{OUT_OF_MEMORY_THERE, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
 use crate::node::Node;
-use crate::replication::answer::{Acknowledged, Shortage};
+use crate::replication::answer::{Acknowledged, Degree, Shortage};
 use crate::replication::link::Link;
 use crate::store::evict::Policy;
 
@@ -63,6 +63,7 @@ impl Peers {
 
     /// With an acknowledgement comes whether there is room.
     pub fn heard(&self, link: &Arc<Link>, acknowledged: Acknowledged, shortage: Option<Shortage>, now: Tick) {
+        link.note_shortage(shortage.map(|it| it.degree));
         if !self.is_any_short() && shortage.is_none() {
             return;
         }
@@ -102,15 +103,16 @@ impl Peers {
         Room::Enough
     }
 
-    /// Whether the node at the end of this link has room for a copy that it does not have yet. There is none when it has
-    /// been far above its limit for a while.
+    /// Whether the node at the end of this link has room for a copy that it does not have yet. While it is far above its
+    /// limit, keys have a while to go; after that there is room until it is full.
     pub fn room_for_copy(&self, link: &Arc<Link>, now: Tick) -> Room {
         match self.short.load().iter().find(|peer| Arc::ptr_eq(&peer.link, link) && peer.is_pressing()) {
             // Chunks would take the room that is made for it.
             None if link.is_paused(now) => Room::Later,
             None => Room::Enough,
-            Some(peer) if peer.pressing_for(now) > PATIENCE => Room::None(OUT_OF_MEMORY_THERE),
-            Some(_) => Room::Later,
+            Some(peer) if peer.pressing_for(now) <= PATIENCE => Room::Later,
+            Some(_) if link.is_short(Degree::Full) => Room::None(OUT_OF_MEMORY_THERE),
+            Some(_) => Room::Enough,
         }
     }
 
@@ -168,7 +170,7 @@ impl Peer {
         if !self.is_pressing() {
             self.since.store(now.0, Relaxed);
         }
-        self.is_pressing.store(shortage.is_some_and(|it| it.is_pressing), Relaxed);
+        self.is_pressing.store(shortage.is_some_and(|it| it.degree >= Degree::Pressing), Relaxed);
         let Some(Shortage { bytes, .. }) = shortage else { return self.short.store(0, Relaxed) };
         // Its large lane stands still until there is room, and nothing that is evicted meanwhile goes that way.
         let large = if self.link.is_at_brim() { u64::MAX } else { acknowledged.large };
@@ -224,18 +226,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_wait_while_a_node_is_far_above_its_limit() {
+    fn copies_wait_for_a_while_at_a_node_that_is_far_above_its_limit_and_for_good_at_a_full_one() {
         let (peers, start) = (Peers::default(), Tick(1));
         let [link, other] = [2, 3].map(|id| Arc::new(Link::new(NodeId(id), Incarnation(1))));
-        let says = |is_pressing: Option<bool>, now| {
-            let shortage = is_pressing.map(|is_pressing| Shortage { bytes: 9, is_pressing });
+        let says = |degree: Option<Degree>, now| {
+            let shortage = degree.map(|degree| Shortage { bytes: 9, degree });
             peers.heard(&link, Acknowledged::default(), shortage, now);
             assert_eq!(peers.room_for_copy(&other, now), Room::Enough);
             peers.room_for_copy(&link, now)
         };
-        assert_eq!(says(Some(false), start), Room::Enough);
-        assert_eq!(says(Some(true), start), Room::Later);
-        assert_eq!(says(Some(true), start + 2 * PATIENCE), Room::None(OUT_OF_MEMORY_THERE));
+        assert_eq!(says(Some(Degree::Slight), start), Room::Enough);
+        assert_eq!(says(Some(Degree::Pressing), start), Room::Later);
+        assert_eq!(says(Some(Degree::Pressing), start + 2 * PATIENCE), Room::Enough);
+        assert_eq!(says(Some(Degree::Full), start + 2 * PATIENCE), Room::None(OUT_OF_MEMORY_THERE));
         // What it asked for has gone, which does not say that it was enough.
         peers.short.load()[0].short.store(0, Relaxed);
         peers.closed(&other);
@@ -260,7 +263,7 @@ mod tests {
         let link = || Arc::new(Link::new(NodeId(2), Incarnation(1)));
         let (first, second) = (link(), link());
         let says = |link, small, bytes: Option<u64>| {
-            let shortage = bytes.map(|bytes| Shortage { bytes, is_pressing: false });
+            let shortage = bytes.map(|bytes| Shortage { bytes, degree: Degree::Slight });
             peers.heard(link, Acknowledged { small, large: 0 }, shortage, Tick(small));
             peers.short.load().first().map(|peer| peer.short.load(Relaxed))
         };

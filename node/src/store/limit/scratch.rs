@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::brim::{EXCUSE, PATIENCE};
 use super::{BRIM_LOOK, Coming, OUT_OF_MEMORY};
+use crate::env::Tick;
 use crate::node::Node;
 
 /// The answer to a write for which too many keys would have to go.
@@ -26,7 +27,7 @@ const ROOM_PART: u64 = 2;
 /// The longest wait for a turn: the write that has it may wait for a node that is silent.
 const TURN_WAIT: Duration = Duration::from_secs(1);
 /// Patience begins anew when so much less is missing, bytes.
-pub(super) const PROGRESS_BYTES: u64 = 1 << 20;
+const PROGRESS_BYTES: u64 = 1 << 20;
 
 /// What the writes of a node share.
 #[derive(Default)]
@@ -35,7 +36,7 @@ pub(super) struct Scratches {
     requests: Arc<Mutex<()>>,
     /// That of results, which is asked for later: a write may need both.
     results: Arc<Mutex<()>>,
-    /// Until when nobody waits for room, since that was in vain; a [`Tick`](crate::env::Tick).
+    /// Until when nobody waits for room, since that was in vain; a [`Tick`].
     excused_until: AtomicU64,
 }
 
@@ -132,16 +133,25 @@ pub(super) async fn wait_for_turn(turn: &Arc<Mutex<()>>) -> Option<OwnedMutexGua
     timeout(TURN_WAIT, Arc::clone(turn).lock_owned()).await.ok()
 }
 
+/// The least that a number of bytes has been, and since when.
+#[derive(Default)]
+pub(super) struct Progress(Option<(u64, Tick)>);
+
+impl Progress {
+    /// They are so many now: for how long they have not become fewer.
+    pub(super) fn standstill(&mut self, bytes: u64, now: Tick) -> Duration {
+        self.0.take_if(|(least, _)| bytes.saturating_add(PROGRESS_BYTES) <= *least);
+        now.since(self.0.get_or_insert((bytes, now)).1)
+    }
+}
+
 /// Waits until so many bytes more may be resident, for as long as that gets nearer; false if it was in vain.
 pub(super) async fn wait_for_room(node: &Node, bytes: usize) -> bool {
     let excused_until = &node.limit.scratches.excused_until;
-    let (mut least, mut since) = (u64::MAX, node.clock().now());
+    let mut progress = Progress::default();
     loop {
         let (missing, now) = (node.ask_for_resident(bytes), node.clock().now());
-        if missing.saturating_add(PROGRESS_BYTES) <= least {
-            (least, since) = (missing, now);
-        }
-        if now.since(since) >= PATIENCE {
+        if progress.standstill(missing, now) >= PATIENCE {
             excused_until.store((now + EXCUSE).0, Relaxed);
         }
         if missing == 0 || now.0 < excused_until.load(Relaxed) {

@@ -91,7 +91,7 @@ impl Pair {
         let mut entries = Rope::new();
         let chunk = if let Some(id) = self.parts {
             let mut part = Rope::new();
-            let is_last = self.primary.read_part(id, budget, &mut part).expect("it is there");
+            let is_last = self.primary.read_part(id, budget, &mut part, |_| true).expect("it is there");
             self.take(begins, &part.into_bytes());
             self.sent += 1;
             if !is_last {
@@ -242,7 +242,7 @@ fn a_command_that_changes_too_much_ends_a_copying() {
     primary.put_value(place, Value::Set(Box::new(set)), None, &mut garbage);
     let id = primary.begin_parts(place.position, 1 << 10).expect("it is large");
     for _ in 0..9_000 {
-        primary.read_part(id, 1 << 10, &mut Rope::new()).expect("it is there");
+        primary.read_part(id, 1 << 10, &mut Rope::new(), |_| true).expect("it is there");
     }
     for number in 0..18_000 {
         let change = Change::Set(SetChange::Remove { member: &member(number) });

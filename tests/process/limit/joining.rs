@@ -1,0 +1,111 @@
+//! A node without eviction joins one that has more than it may hold, and is to have a copy of all.
+
+use std::time::Duration;
+
+use korum_tests::harness::alone;
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::wait::until;
+
+use super::brim::{LIMIT, assert_within_the_tenth, fill_without_eviction};
+use super::scratch::run;
+
+/// Nearly a fifth of the limit.
+const LONG_BYTES: usize = 44 << 20;
+
+fn start(nodes: usize, policy: &str) -> Cluster {
+    let flags = format!(
+        "--replication 2 --maxmemory {LIMIT} --maxmemory-policy {policy} --rebalance-bytes-per-second 0"
+    );
+    Cluster::start_with(nodes, &flags.split(' ').collect::<Vec<_>>())
+}
+
+/// Runs a command on a node without a limit for each of these numbers, which stand for its `#`.
+fn write(cluster: &Cluster, command: &str, numbers: std::ops::Range<usize>, bytes: usize) {
+    let mut client = cluster.client(0);
+    client.patience(Duration::from_secs(30)).expect("a socket");
+    assert!(client.call("CONFIG SET maxmemory 0").expect("CONFIG").is_ok());
+    for number in numbers {
+        assert_eq!(run(&mut client, &command.replace('#', &number.to_string()), bytes).error(), None);
+    }
+}
+
+fn join_until_copies_wait(cluster: &mut Cluster) {
+    cluster.add();
+    until("the log tells", PATIENCE, || {
+        cluster.log(0).contains("has no room for them").then_some(()).ok_or_else(|| "not yet".to_owned())
+    });
+}
+
+fn assert_done_with_room(cluster: &Cluster) {
+    assert!(cluster.client(1).call("CONFIG SET maxmemory 0").expect("CONFIG").is_ok());
+    cluster.wait_ready(PATIENCE);
+}
+
+#[test]
+fn its_copies_wait_whatever_the_values_and_go_on_when_there_is_room() {
+    let _alone = alone();
+    for (policy, command, count, bytes) in [
+        ("noeviction", "SET # V", 3_000, 100_000),
+        ("noeviction", "SET # V", 7, LONG_BYTES),
+        ("volatile-lru", "SET {tag}# V", 7, LONG_BYTES),
+    ] {
+        let mut cluster = start(1, policy);
+        write(&cluster, command, 0..count, bytes);
+        join_until_copies_wait(&mut cluster);
+        assert_within_the_tenth(&cluster, 1);
+        assert!(cluster.client(1).figure("used_memory") > LIMIT / 4 * 3, "{command}: what fits is copied");
+        assert_done_with_room(&cluster);
+        assert_eq!(cluster.client(1).call("DBSIZE").expect("DBSIZE").integer(), Some(count as i64));
+    }
+}
+
+#[test]
+fn a_collection_waits_before_the_item_that_does_not_fit() {
+    let _alone = alone();
+    let mut cluster = start(1, "noeviction");
+    write(&cluster, "HSET hash # V", 0..7, LONG_BYTES);
+    join_until_copies_wait(&mut cluster);
+    let used = cluster.client(1).figure("used_memory");
+    assert!(used < LIMIT / 100 * 106, "{used} bytes are used of {LIMIT}");
+    assert_done_with_room(&cluster);
+    assert_eq!(cluster.client(1).call("HLEN hash").expect("HLEN").integer(), Some(7));
+}
+
+#[test]
+fn writes_to_a_copy_that_waits_half_way_do_not_fill_its_node() {
+    let _alone = alone();
+    let mut cluster = start(1, "noeviction");
+    write(&cluster, "SET {tag}# V", 0..3_000, 100_000);
+    join_until_copies_wait(&mut cluster);
+    write(&cluster, "SET {tag}# V", 3_000..4_000, 100_000);
+    assert_within_the_tenth(&cluster, 1);
+    write(&cluster, "DEL {tag}#", 1_000..4_000, 0);
+    cluster.wait_ready(PATIENCE);
+}
+
+#[test]
+fn a_collection_that_is_deleted_half_way_leaves_its_room() {
+    let _alone = alone();
+    let mut cluster = start(1, "noeviction");
+    write(&cluster, "RPUSH {tag}list V", 0..3_000, 100_000);
+    write(&cluster, "SET {tag}# V", 0..10, 1);
+    join_until_copies_wait(&mut cluster);
+    assert_within_the_tenth(&cluster, 1);
+    write(&cluster, "DEL {tag}list", 0..1, 0);
+    cluster.wait_ready(PATIENCE);
+}
+
+#[test]
+fn a_full_node_takes_back_all_that_it_had() {
+    let _alone = alone();
+    let mut cluster = start(2, "noeviction");
+    let mut client = cluster.client(0);
+    client.patience(Duration::from_secs(30)).expect("a socket");
+    assert_eq!(run(&mut client, "SET string V", LONG_BYTES).error(), None);
+    assert_eq!(run(&mut client, "SADD set V", LONG_BYTES).error(), None);
+    fill_without_eviction(&mut client, "k");
+    cluster.launch_again(1, false);
+    cluster.wait_answering(1);
+    cluster.wait_ready(PATIENCE);
+    assert!(cluster.client(1).figure("used_memory") > LIMIT / 100 * 90);
+}
