@@ -122,7 +122,7 @@ pub fn receive(
         }
         Body::Part { begins, bytes } => {
             history.forget();
-            keyspace.apply_part(*begins, bytes, garbage)?;
+            keyspace.apply_part(*begins, bytes, source, garbage)?;
         }
         Body::Complete { path } => history.replace(path),
     }
@@ -178,9 +178,9 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Vec<&'a [u8]> {
         Body::Effects { bytes, .. }
         | Body::Passing { bytes }
         | Body::Chunk { bytes, .. }
+        | Body::Part { bytes, .. }
         | Body::Repair { bytes, .. } => bytes,
-        // A collection copies its items.
-        Body::Compare { .. } | Body::Complete { .. } | Body::Part { .. } => &[],
+        Body::Compare { .. } | Body::Complete { .. } => &[],
     };
     let mut strings = Vec::new();
     while let Ok(effect) = Effect::decode(&mut bytes) {

@@ -262,7 +262,7 @@ impl<R: Read> Reading<R> {
                     partition.keyspace.tick(second);
                     match message.body {
                         Body::Part { begins, bytes } => {
-                            partition.keyspace.apply_part(begins, bytes, &mut garbage)?;
+                            partition.keyspace.apply_part(begins, bytes, &source, &mut garbage)?;
                         }
                         Body::Chunk { from, to, services, bytes } if from == at.get() && to > from => {
                             let range = HashRange { from: at, until: HashPosition::new(to) };

@@ -251,9 +251,9 @@ impl<'a> HashRef<'a> {
 
     /// The field with this index in the hash's order, with its value and deadline; hidden or not.
     #[must_use]
-    pub fn whole(self, index: usize) -> Option<(&'a [u8], &'a [u8], Option<u64>)> {
+    pub fn whole(self, index: usize) -> Option<(&'a [u8], Item<'a>, Option<u64>)> {
         let (field, value) = self.at(index)?;
-        Some((field, value.bytes(), self.deadlines.and_then(|deadlines| deadlines.get(field))))
+        Some((field, value, self.deadlines.and_then(|deadlines| deadlines.get(field))))
     }
 
     /// The index of a field in the hash's order; hidden or not.

@@ -24,6 +24,7 @@ use super::list::{ListChange, ListRef};
 use super::position::HashPosition;
 use super::set::SetChange;
 use super::sorted_set::SortedSetChange;
+use super::source::Source;
 use super::value::{Value, ValueRef};
 use super::xstream::{Stream, StreamChange, StreamId};
 use crate::replication::effect::{Effect, EffectError, put_part};
@@ -117,7 +118,6 @@ impl Keyspace {
     ) -> Option<bool> {
         let leaving = self.leaving.iter_mut().find(|leaving| leaving.id == id)?;
         let slot = self.table.find(leaving.position, &leaving.key)?;
-        let out = out.copied_mut();
         out.extend_from_slice(&leaving.changes);
         let value = self.table.get(slot).value();
         let (sent, is_last) = put_part(out, &leaving.key, value, leaving.sent, budget_bytes);
@@ -162,6 +162,7 @@ impl Keyspace {
         &mut self,
         begins: bool,
         mut bytes: &[u8],
+        source: &Source,
         garbage: &mut Garbage,
     ) -> Result<(), EffectError> {
         if begins {
@@ -180,7 +181,9 @@ impl Keyspace {
             match effect {
                 Effect::Collection { state, .. } if state.append_to(&mut arriving.value) => {}
                 // What is empty now may get more.
-                Effect::Change { change, .. } => change.apply(&mut arriving.value),
+                Effect::Change { change, .. } => {
+                    change.held(source, |change| change.apply(&mut arriving.value))
+                }
                 _ => return Err(EffectError::NotOfChunk),
             }
         }
@@ -283,7 +286,7 @@ impl Leaving {
             && let Some((field, value, deadline_ms)) =
                 self.moves(hash.total(), sent).and_then(|last| hash.whole(last))
         {
-            self.note(Change::Hash(HashChange::Set { field, value: value.into() }));
+            self.note(Change::Hash(HashChange::Set { field, value }));
             if deadline_ms.is_some() {
                 self.note(Change::Hash(HashChange::Deadline { field, deadline_ms }));
             }

@@ -60,15 +60,20 @@ fn its_copies_wait_whatever_the_values_and_go_on_when_there_is_room() {
 }
 
 #[test]
-fn a_collection_waits_before_the_item_that_does_not_fit() {
+fn a_collection_waits_before_the_item_that_does_not_fit_and_neither_node_copies_one() {
     let _alone = alone();
-    let mut cluster = start(1, "noeviction");
-    write(&cluster, "HSET hash # V", 0..7, LONG_BYTES);
-    join_until_copies_wait(&mut cluster);
-    let used = cluster.client(1).figure("used_memory");
-    assert!(used < LIMIT / 100 * 106, "{used} bytes are used of {LIMIT}");
-    assert_done_with_room(&cluster);
-    assert_eq!(cluster.client(1).call("HLEN hash").expect("HLEN").integer(), Some(7));
+    for (command, count) in [("HSET key # V", "HLEN key"), ("RPUSH key V", "LLEN key")] {
+        let mut cluster = start(1, "noeviction");
+        write(&cluster, command, 0..7, LONG_BYTES);
+        let peak = |cluster: &Cluster| cluster.client(0).figure("used_memory_rss_peak");
+        let before = peak(&cluster);
+        join_until_copies_wait(&mut cluster);
+        assert_within_the_tenth(&cluster, 1);
+        let grown = peak(&cluster) - before;
+        assert!(grown < LONG_BYTES as u64, "{command}: {grown} bytes more were resident at the primary");
+        assert_done_with_room(&cluster);
+        assert_eq!(cluster.client(1).call(count).expect(count).integer(), Some(7));
+    }
 }
 
 #[test]

@@ -2,15 +2,17 @@
 //!
 //! For: the next items of a collection, as the state of a collection of only these.
 //! Not here: how far it was read, and what happens to it meanwhile (`store::parts`).
+//!
+//! A long item of a hash or a list ends its part. It stands empty there and follows as a change, which neither node copies.
 
 use bytes::{BufMut, BytesMut};
+use korum_protocol::rope::Rope;
 
-use super::COLLECTION;
 use super::codec::{put_bytes, put_key, put_varint};
 use super::state::put_deadlines;
-use crate::store::Kind;
-use crate::store::ValueRef;
+use super::{COLLECTION, Effect};
 use crate::store::parts::Prefix;
+use crate::store::{Change, HashChange, Item, Kind, ListChange, ValueRef};
 
 /// Items, and their number.
 #[derive(Default)]
@@ -26,16 +28,16 @@ impl Items {
     }
 }
 
-/// Appends an effect that holds the items behind `sent`, until they take `budget_bytes` and at least one; nothing if
+/// Appends effects that hold the items behind `sent`, until they take `budget_bytes` and at least one; nothing if
 /// there is none. Returns what was sent then, and whether that is all.
 pub fn put_part(
-    out: &mut BytesMut,
+    out: &mut Rope,
     key: &[u8],
     value: ValueRef<'_>,
     sent: Prefix,
     budget_bytes: usize,
 ) -> (Prefix, bool) {
-    let mut items = Items::default();
+    let (mut items, mut changes) = (Items::default(), Vec::new());
     let start = if let Prefix::Items(start) = sent { start } else { 0 };
     let mut next = start;
     let (kind, len) = match value {
@@ -44,10 +46,16 @@ pub fn put_part(
             let mut deadlines = Vec::new();
             while let Some((field, value, deadline_ms)) = hash.whole(next) {
                 items.put(field);
-                items.put(value);
+                items.put(if value.is_long() { b"" } else { value.bytes() });
                 deadlines.push(deadline_ms);
+                if value.is_long() {
+                    changes.push(Change::Hash(HashChange::Set { field, value }));
+                    changes.extend(
+                        deadline_ms.map(|_| Change::Hash(HashChange::Deadline { field, deadline_ms })),
+                    );
+                }
                 next += 1;
-                if items.bytes.len() >= budget_bytes {
+                if value.is_long() || items.bytes.len() >= budget_bytes {
                     break;
                 }
             }
@@ -58,9 +66,12 @@ pub fn put_part(
         }
         ValueRef::List(list) => {
             for item in list.items_from(start) {
-                items.put(&item);
+                items.put(if item.is_long() { b"" } else { item.bytes() });
+                if item.is_long() {
+                    changes.push(Change::List(ListChange::Set { index: next, item }));
+                }
                 next += 1;
-                if items.bytes.len() >= budget_bytes {
+                if item.is_long() || items.bytes.len() >= budget_bytes {
                     break;
                 }
             }
@@ -90,12 +101,15 @@ pub fn put_part(
         ValueRef::Stream(stream) => {
             let after = if let Prefix::Blocks(after) = sent { after } else { None };
             let (last, is_last) = stream.parts_behind(after, budget_bytes, |part| items.put(part));
-            put(out, key, Kind::Stream, &items);
+            put(out.copied_mut(), key, Kind::Stream, &items);
             return (Prefix::Blocks(last), is_last);
         }
     };
     if items.count > 0 {
-        put(out, key, kind, &items);
+        put(out.copied_mut(), key, kind, &items);
+    }
+    for change in changes {
+        Effect::encode_change(key, &change, |_| change.long_item().map(Item::to_bytes), out);
     }
     (Prefix::Items(next), next >= len)
 }

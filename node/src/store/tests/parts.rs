@@ -78,7 +78,9 @@ impl Pair {
     }
 
     fn take(&mut self, begins: bool, part: &[u8]) {
-        self.target.apply_part(begins, part, &mut Garbage::default()).expect("the next part");
+        self.target
+            .apply_part(begins, part, &Source::none(), &mut Garbage::default())
+            .expect("the next part");
     }
 
     /// As `Primary::catch_up` does it. True at the end.
@@ -210,8 +212,8 @@ fn what_is_no_part_of_what_arrives_is_refused() {
     let change = Change::Set(SetChange::Add { member: b"m" });
     let mut bytes = BytesMut::new();
     Effect::Change { key: KEY, change }.encode(&mut bytes);
-    assert!(target.apply_part(false, &bytes, &mut garbage).is_err(), "nothing arrives");
-    assert!(target.apply_part(true, &bytes, &mut garbage).is_err(), "it begins with items");
+    assert!(target.apply_part(false, &bytes, &Source::none(), &mut garbage).is_err(), "nothing arrives");
+    assert!(target.apply_part(true, &bytes, &Source::none(), &mut garbage).is_err(), "it begins with items");
     let mut named = BytesMut::new();
     Effect::Parted { key: KEY, deadline_ms: None }.encode(&mut named);
     let range = crate::store::HashRange::ALL;
@@ -220,15 +222,15 @@ fn what_is_no_part_of_what_arrives_is_refused() {
     set.add(b"one");
     let mut first = BytesMut::new();
     Effect::Set { key: KEY, value: ValueRef::Set(set.view()), deadline_ms: None }.encode(&mut first);
-    target.apply_part(true, &first, &mut garbage).unwrap();
-    target.apply_part(false, &bytes, &mut garbage).unwrap();
+    target.apply_part(true, &first, &Source::none(), &mut garbage).unwrap();
+    target.apply_part(false, &bytes, &Source::none(), &mut garbage).unwrap();
     let mut other = BytesMut::new();
     Effect::Change { key: b"other", change }.encode(&mut other);
-    assert!(target.apply_part(false, &other, &mut garbage).is_err());
+    assert!(target.apply_part(false, &other, &Source::none(), &mut garbage).is_err());
     target.apply_chunk(range, &[], &named, &Source::none(), &mut garbage).unwrap();
     assert_eq!(target.peek(KEY, 0).map(EntryRef::value).map(|value| value.encoding()), Some("hashtable"));
     // It has its place: nothing arrives any more.
-    assert!(target.apply_part(false, &bytes, &mut garbage).is_err());
+    assert!(target.apply_part(false, &bytes, &Source::none(), &mut garbage).is_err());
 }
 
 #[test]
@@ -249,4 +251,28 @@ fn a_command_that_changes_too_much_ends_a_copying() {
         primary.change_collection(place, &change, &mut garbage);
     }
     assert!(!primary.has_parts(id));
+}
+
+#[test]
+fn long_items_arrive_in_their_places_and_are_not_copied_for_it() {
+    let long = vec![7; korum_protocol::rope::HELD_BYTES_MIN];
+    let items: [&[u8]; 5] = [&long, b"short", &long, &long, b""];
+    for kind in [Kind::Hash, Kind::List] {
+        let mut value = kind.empty_table();
+        for (item, field) in items.into_iter().map(Into::into).zip(b"abcde".chunks(1)) {
+            if kind == Kind::Hash {
+                Change::Hash(HashChange::Set { field, value: item }).apply(&mut value);
+                let deadline_ms = (field[0] < b'd').then_some(1 << 50);
+                Change::Hash(HashChange::Deadline { field, deadline_ms }).apply(&mut value);
+            } else {
+                Change::List(ListChange::PushBack { item }).apply(&mut value);
+            }
+        }
+        let (mut pair, mut first) = (Pair::new(kind, Vec::new()), Rope::new());
+        pair.primary.put_value(pair.primary.place(KEY), value, None, &mut Garbage::default());
+        let value = pair.primary.peek(KEY, 0).expect("it is there").value();
+        put_part(&mut first, KEY, value, Prefix::Items(0), 1 << 10);
+        assert!(first.len() > long.len() && first.copied().len() < 100);
+        assert_eq!(pair.copy(1 << 10, Vec::new(), 0), 4);
+    }
 }
