@@ -11,7 +11,7 @@ import itertools
 import statistics
 
 from bench import load
-from bench.report import Report
+from bench.report import Report, medians
 from local import Problem
 from resp import Connection, encode
 
@@ -26,6 +26,7 @@ def add_arguments(parser):
     parser.add_argument("--shares", nargs="+", type=float, default=[1, 5, 10, 25], help="per cent of the keys that fit")
     parser.add_argument("--size", type=int, default=100, help="bytes of a value")
     parser.add_argument("--requests", type=int, help="of each trace only the first so many")
+    parser.add_argument("--rounds", type=int, default=1, help="plays of each trace and share; medians are shown")
     parser.add_argument("--tenants", type=int, default=1, help="so many play each trace at once, each with keys of its own")
 
 
@@ -33,7 +34,7 @@ def run(bench, options):
     traces = {path.rsplit("/", 1)[-1]: shared(read(path, options.requests), options.tenants) for path in options.traces}
     report = Report(options.json, bench.versions("theirs"))
     theirs, korum = Cache(bench.redis(), options.size), Node(bench.korum(threads=1), options.size)
-    rows = [[f"{name} {share:g} %", *compare(theirs, korum, trace, share)]
+    rows = [[f"{name} {share:g} %", *medians(compare(theirs, korum, trace, share) for _ in range(options.rounds))]
             for name, trace in traces.items() for share in options.shares]
     means = [statistics.fmean(column) for column in list(zip(*rows))[-len(WAYS):]]
     head = ["", "keys", "korum held", "they held", "LRU misses %", f"{theirs.server.name} misses %", *(f"same {way} %" for way in WAYS)]

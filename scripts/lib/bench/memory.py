@@ -4,10 +4,12 @@ Each server is filled with keys of 16 bytes, with small and larger values, with 
 Resident memory is what the process has of its own (RssAnon), less what it had when it was empty.
 """
 
+import collections
+import itertools
 import time
 
 from bench import load
-from bench.report import Report, ratio
+from bench.report import Report, median, ratio
 from bench.servers import wait_for
 
 KEY_BYTES = 16
@@ -19,7 +21,8 @@ def add_arguments(parser):
     parser.add_argument("--counts", type=int, nargs="+", default=[1_000_000, 5_000_000], help="keys, ascending")
     parser.add_argument("--sizes", type=int, nargs="+", default=[8, 64], help="bytes of values")
     parser.add_argument("--part", choices=("all", "bytes", "fragmentation"), default="all")
-    parser.add_argument("--rounds", type=int, default=10, help="of delete and refill")
+    parser.add_argument("--rounds", type=int, default=1, help="fresh servers for the bytes of each kind of key; medians are shown")
+    parser.add_argument("--refills", type=int, default=10, help="how often half of the keys are deleted and written again")
     parser.add_argument("--refill-keys", type=int, default=1_000_000, help="keys of the part about fragmentation")
     parser.add_argument("--settle", type=float, default=1.0, help="seconds from filling to measuring")
     parser.add_argument("--give-back", type=float, default=5.0, help="seconds from deleting all to measuring what stays")
@@ -49,24 +52,22 @@ def overhead(resident, empty, count, size):
 
 def per_key(bench, options, report):
     """Fills in steps and measures after each."""
-    rows = {}
-    names = []
-    for start in starters(bench):
-        for size in options.sizes:
-            for px in (None, DAY_MS):
-                server = start()
-                names += [server.name] if server.name not in names else []
-                empty, filled = server.resident_bytes(), 0
-                for count in sorted(options.counts):
-                    load.fill(server, count - filled, filled, size=size, px=px)
-                    filled = count
-                    time.sleep(options.settle)
-                    row = rows.setdefault((size, px is not None, count), {})
-                    row[server.name] = overhead(server.resident_bytes(), empty, count, size)
-                stop(bench)
-    table = [[f"{size} B{', deadline' if px else ''}, {count:,} keys", *(row[name] for name in names),
-              ratio(row[names[1]], row[names[0]])] for (size, px, count), row in sorted(rows.items())]
-    report.table("resident bytes per key above key and value", ["values", *names, "ratio"], table)
+    rows = collections.defaultdict(lambda: collections.defaultdict(list))
+    for _, size, px, start in itertools.product(range(options.rounds), options.sizes, (None, DAY_MS), starters(bench)):
+        server = start()
+        empty, filled = server.resident_bytes(), 0
+        for count in sorted(options.counts):
+            load.fill(server, count - filled, filled, size=size, px=px)
+            filled = count
+            time.sleep(options.settle)
+            rows[size, px is not None, count][server.name].append(overhead(server.resident_bytes(), empty, count, size))
+        stop(bench)
+    names, table = list(next(iter(rows.values()))), []
+    for (size, px, count), row in sorted(rows.items()):
+        theirs, ours = row.values()
+        table.append([f"{size} B{', deadline' if px else ''}, {count:,} keys", median(theirs), median(ours),
+                      ratio(median(ours), median(theirs)), max(ours)])
+    report.table("resident bytes per key above key and value", ["values", *names, "ratio", "korum at most"], table)
 
 
 def fragmentation(bench, options, report):
@@ -78,7 +79,7 @@ def fragmentation(bench, options, report):
         empty = account(server)
         load.fill(server, count, size=ROUNDS_SIZES[0])
         first = account(server)
-        for number in range(options.rounds):
+        for number in range(options.refills):
             half = {"first": number % 2, "step": 2}
             load.fill(server, count - number % 2, test="del", **half)
             load.fill(server, count - number % 2, size=ROUNDS_SIZES[(number + 1) % len(ROUNDS_SIZES)], **half)
@@ -93,7 +94,7 @@ def fragmentation(bench, options, report):
                      ratio(100.0 * stays, grown)])
         stop(bench)
     report.table(
-        f"resident over allocated, after {options.rounds} rounds of deleting and refilling half of {count:,} keys "
+        f"resident over allocated, after {options.refills} rounds of deleting and refilling half of {count:,} keys "
         f"with other sizes; what stays {options.give_back:.0f} s after all were deleted",
         ["", "at first", "after", "after MiB", "stays MiB", "stays %"], rows,
     )

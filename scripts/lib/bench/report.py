@@ -18,6 +18,11 @@ def median(values):
     return statistics.median(values) if values else None
 
 
+def medians(rounds):
+    """Of rows of the same figures, one of each round, a row of their medians."""
+    return [median(column) for column in zip(*rounds)]
+
+
 def ratio(value, base):
     """How many times the base, or None."""
     return value / base if value is not None and base else None

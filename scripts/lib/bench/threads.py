@@ -11,7 +11,7 @@ import random
 import time
 
 from bench import load
-from bench.report import Report, median, ratio
+from bench.report import Report, medians, ratio
 from local import Problem
 from resp import Connection
 
@@ -50,10 +50,10 @@ def run(bench, options):
         rows, runs = itertools.cycle(rows_of(case.asks, numbers)), collections.defaultdict(list)
         for _, (workers, node) in itertools.product(range(options.rounds), nodes.items()):
             runs[workers].append(measure(node, workers * CONNECTIONS_EACH, rows, case.reply * ROW, options.seconds))
-        medians = {workers: [median(column) for column in zip(*told)] for workers, told in runs.items()}
-        base = medians[options.workers[0]]
+        middle = {workers: medians(told) for workers, told in runs.items()}
+        base = middle[options.workers[0]]
         table += [[name, workers, speed, ratio(speed, base[0]), cpu, ratio(cpu, base[1]), *cores]
-                  for workers, (speed, cpu, *cores) in medians.items()]
+                  for workers, (speed, cpu, *cores) in middle.items()]
     report.table("by workers; processor time is per request",
                  ["", "workers", "per second", "ratio", "cpu µs", "ratio", "cores of the node", "of the load"], table)
 

@@ -33,6 +33,7 @@ MANNERS = {
     "hset": lambda key, value: [("HSET", key, "field", value)],
     "rpush": lambda key, value: [("RPUSH", key, value)],
     "sadd": lambda key, value: [("SADD", key, value)],
+    "zadd": lambda key, value: [("ZADD", key, 1, value)],
     "xadd": lambda key, value: [("XADD", key, "*", "field", value)],
     "append": lambda key, value: [("APPEND", key, part) for part in parts(value, 4)],
     "mset": lambda key, value: [("MSET", *pairs(key, value, 4))],

@@ -122,7 +122,7 @@ class Runs(unittest.TestCase):
         self.assertTrue(all(row[2] > 0 for row in rows), rows)
 
     def test_memory(self):
-        words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--rounds", 1, "--settle", 0.1, "--give-back", 0.1]
+        words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--refills", 1, "--rounds", 2, "--settle", 0.1, "--give-back", 0.1]
         _, told = self.script("memory", *words)
         self.assertEqual([len(table["rows"]) for table in told["tables"]], [4, 2])
 
@@ -137,7 +137,7 @@ class Runs(unittest.TestCase):
     def test_hits(self):
         with tempfile.NamedTemporaryFile("w") as trace:
             print(*[*range(1000)] * 4, sep="\n", file=trace, flush=True)
-            _, told = self.script("hits", trace.name, "--shares", 500, "--tenants", 2)
+            _, told = self.script("hits", trace.name, "--shares", 500, "--tenants", 2, "--rounds", 2)
         # Everything fits, so each key is missed once, by all.
         self.assertEqual(told["tables"][0]["rows"][0][1:], [10_000, 2000, 2000, 25, 25, 0, 0, 0])
 
