@@ -58,7 +58,7 @@ pub fn geoadd(call: &mut Call<'_>) {
                 if old == Some(score) || if old.is_some() { if_missing } else { if_present } {
                     continue;
                 }
-                set.change(Change::SortedSet(SortedSetChange::Put { member, score }));
+                set.change(Change::SortedSet(SortedSetChange::Put { member: member.into(), score }));
                 added += i64::from(old.is_none());
                 changed += 1;
             }

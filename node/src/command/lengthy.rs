@@ -70,7 +70,7 @@ enum Cost {
     Sketches,
     /// The list that it searches.
     Search,
-    /// The collection of its first key, which copies get as a whole.
+    /// The collection of its first key, where it is cloned, or copies get it as a whole.
     Carried,
     /// The string that it changes, as far as that has to be copied or made.
     Edit,
@@ -91,7 +91,7 @@ impl Cost {
         Some(match id {
             SAdd | SRem | SMIsMember | XAdd | XDel | HDel | PfAdd | Restore | ZMScore | HTtl | HPTtl
             | HExpireTime | HPExpireTime => Self::Arguments(ITEM),
-            ZAdd | GeoAdd | HSetEx => Self::Arguments(ORDERED / 2),
+            ZAdd | ZIncrBy | GeoAdd | HSetEx => Self::Arguments(ORDERED / 2),
             ZRem | GeoPos | GeoHash | XAck | XClaim | HExpire | HPExpire | HExpireAt | HPExpireAt
             | HPersist => Self::Arguments(ORDERED),
             HSet | HMSet | LPush | RPush | LPushX | RPushX | MSet | MSetNx | Del | Unlink | Exists
@@ -144,8 +144,8 @@ pub fn kept_places(id: CommandId) -> Option<(usize, usize)> {
     use CommandId::*;
     match id {
         Set | SetNx | GetSet | MSet | MSetNx => Some((2, 2)),
-        SetEx | PSetEx | LSet | HSet | HMSet | HSetNx => Some((3, 2)),
-        LPush | RPush | LPushX | RPushX => Some((2, 1)),
+        SetEx | PSetEx | LSet | HSet | HMSet | HSetNx | ZIncrBy => Some((3, 2)),
+        LPush | RPush | LPushX | RPushX | SAdd | ZAdd | GeoAdd => Some((2, 1)),
         LInsert => Some((4, 1)),
         _ => None,
     }
@@ -167,6 +167,8 @@ pub struct Prospect<'a> {
     pub now_ms: u64,
     /// The partition has copies, which get its effects.
     pub is_followed: bool,
+    /// They may be told the name of a key in place of its value.
+    pub may_refer: bool,
 }
 
 impl Prospect<'_> {
@@ -209,7 +211,9 @@ impl Prospect<'_> {
             BitOp => self.result_bytes(),
             // Its members are gathered, then stored.
             SUnionStore | ZUnionStore | Sort => (2 + carried) * self.result_bytes(),
-            Rename | RenameNx | Move | Copy if !self.is_string(1) => carried * self.source_bytes(1),
+            Rename | RenameNx | Move | Copy if !self.may_refer && !self.is_string(1) => {
+                carried * self.source_bytes(1)
+            }
             Append | SetRange | SetBit | BitField => {
                 self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(id, args, len))
             }
@@ -217,10 +221,11 @@ impl Prospect<'_> {
         }
     }
 
-    /// Is that result a string, which a replica keeps as it comes?
+    /// Does a replica get that result without copying it: as a string, or by the name of its source?
     #[must_use]
-    pub fn makes_string(&self) -> bool {
-        self.spec.id == CommandId::BitOp || self.spec.id == CommandId::Copy && self.is_string(1)
+    pub fn is_result_kept(&self) -> bool {
+        self.spec.id == CommandId::BitOp
+            || self.spec.id == CommandId::Copy && (self.may_refer || self.is_string(1))
     }
 
     fn is_string(&self, at: usize) -> bool {
@@ -333,7 +338,7 @@ impl Prospect<'_> {
                 }
                 _ => 0,
             },
-            Cost::Carried if !self.is_followed => 0,
+            Cost::Carried if !self.is_followed || self.may_refer && self.spec.id != CommandId::Copy => 0,
             Cost::Carried => match self.value(1) {
                 Some(ValueRef::String(_)) | None => 0,
                 Some(value) => whole(value, ITEM),

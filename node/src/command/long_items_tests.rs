@@ -1,4 +1,4 @@
-//! Long items of lists and long values of fields are held on to, not copied.
+//! Long items of lists, long values of fields and long members are held on to, not copied.
 
 use korum_protocol::rope::HELD_BYTES_MIN;
 
@@ -54,5 +54,33 @@ fn in_lists() {
         ("rpop k 2", "*2|L$1|b|"),
         ("blpop o 0", "*2|$1|o|L"),
         ("lrange k 0 -1", "*1|$1|c|"),
+    ]);
+}
+
+#[test]
+fn in_sets() {
+    expect_without_copies(&[
+        ("sadd {s}1 L", ":1|"),
+        ("sadd {s}1 M L", ":1|"),
+        ("smove {s}1 {s}2 M", ":1|"),
+        ("spop {s}2", "M"),
+        ("sismember {s}1 L", ":1|"),
+        ("smembers {s}1", "*1|L"),
+        ("srem {s}1 L", ":1|"),
+        ("sadd {s}1 L M", ":2|"),
+        ("spop {s}1 9", "*2|LM"),
+    ]);
+}
+
+#[test]
+fn in_sorted_sets() {
+    expect_without_copies(&[
+        ("zadd z 1 L 2 M 3 a", ":3|"),
+        ("zincrby z 3 L", "$1|4|"),
+        ("zpopmin z", "*2|M$1|2|"),
+        ("zadd z 5 M", ":1|"),
+        ("zremrangebyrank z 1 1", ":1|"),
+        ("zrem z M", ":1|"),
+        ("zrange z 0 -1", "*1|$1|a|"),
     ]);
 }

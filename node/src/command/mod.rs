@@ -13,7 +13,7 @@ use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use crate::env::random::Random;
-use crate::replication::effect::Effects;
+use crate::replication::effect::{Effect, Effects};
 use crate::script::Scripts;
 use crate::store::keyspace::{Keyspace, Place, seconds};
 use crate::store::{
@@ -220,9 +220,37 @@ impl<'a> Call<'a> {
             Some(string) => self.effects.set_held(place, string, deadline_ms),
             None => self.effects.set(place, value.as_ref(), deadline_ms),
         }
+        self.store(place, value, deadline_ms);
+    }
+
+    /// The same, where the effect is noted.
+    fn store(&mut self, place: Place<'_>, value: Value, deadline_ms: Option<u64>) {
         self.notify_new(place);
         self.keyspace.tick(seconds(self.now_ms));
         self.keyspace.put_value(place, value, deadline_ms, self.effects.garbage_mut());
+    }
+
+    /// Sets a key to value and deadline of another, which the caller has seen; that `stays`, or is removed. Copies are
+    /// only told the two names, if they can do with that.
+    fn carry(&mut self, source: Place<'_>, target: Place<'_>, stays: bool) -> Result<(), Stop> {
+        let entry = self.keyspace.peek(source.key, 0).expect("the caller has seen it");
+        // A small one takes new memory there, for which a replica's credit has to see its bytes.
+        let refers = self.effects.may_refer && (!stays || entry.heap_bytes() >= HELD_BYTES_MIN);
+        if !refers {
+            self.fits(entry.value())?;
+        }
+        let taken = self.keyspace.take_or_clone(source, stays).expect("it was just seen");
+        if refers {
+            self.effects
+                .push(Some(target.position), &Effect::Carried { key: target.key, from: source.key, stays });
+            self.store(target, taken.value, taken.deadline_ms);
+        } else {
+            self.put_value(target, taken.value, taken.deadline_ms);
+        }
+        if !stays {
+            self.effects.delete(source);
+        }
+        Ok(())
     }
 
     /// Removes a key that may be there; whether it was.

@@ -4,8 +4,10 @@
 //! Not here: how a set is kept (`store::set`).
 //! Next: `random` picks by chance, `algebra` puts several sets together.
 
+use korum_protocol::resp::ReplyWriter;
+
 use super::scan::{self, reply_head};
-use super::{Call, reply_string};
+use super::{Call, reply_item, reply_string};
 use crate::store::{Change, Classes, Kind, Set, SetChange, SetRef};
 
 mod algebra;
@@ -18,12 +20,16 @@ pub use random::{spop, srandmember};
 
 /// `SADD key member …`
 pub fn sadd(call: &mut Call<'_>) {
-    change_each(call, "sadd", |set, member| (!set.contains(member)).then_some(SetChange::Add { member }));
+    change_each(call, "sadd", |set, member| {
+        (!set.contains(member)).then_some(SetChange::Add { member: member.into() })
+    });
 }
 
 /// `SREM key member …`
 pub fn srem(call: &mut Call<'_>) {
-    change_each(call, "srem", |set, member| set.contains(member).then_some(SetChange::Remove { member }));
+    change_each(call, "srem", |set, member| {
+        set.contains(member).then_some(SetChange::Remove { member: member.into() })
+    });
 }
 
 /// Does what `change` says for each of the members from argument 2 on, and answers how often that was something.
@@ -61,10 +67,19 @@ pub fn smembers(call: &mut Call<'_>) {
         let count = set.found.map_or(0, SetRef::len);
         set.answer(count, move |set, reply| {
             reply.set(count);
-            set.into_iter().flat_map(SetRef::iter).for_each(|member| reply_string(reply, member));
+            set.into_iter().for_each(|set| reply_members(reply, set));
         });
         Ok(())
     });
+}
+
+/// Writes all members, not what is around them. Long ones are held on to.
+fn reply_members(reply: &mut ReplyWriter<'_>, set: SetRef<'_>) {
+    if set.is_table() {
+        (0..).map_while(|index| set.table_item(index)).for_each(|member| reply_item(reply, member));
+    } else {
+        set.iter().for_each(|member| reply_string(reply, member));
+    }
 }
 
 /// `SISMEMBER key member`
@@ -110,10 +125,10 @@ pub fn smove(call: &mut Call<'_>) {
         };
         let is_new = call.read_collection::<Set>(target)?.is_none_or(|set| !set.contains(member));
         if is_there && source.key != target.key {
-            call.change(source, Change::Set(SetChange::Remove { member }));
+            call.change(source, Change::Set(SetChange::Remove { member: member.into() }));
             call.notify_removal(Classes::SET, "srem", source);
             if is_new {
-                call.change(target, Change::Set(SetChange::Add { member }));
+                call.change(target, Change::Set(SetChange::Add { member: member.into() }));
                 call.notify(Classes::SET, "sadd", target);
             }
         }

@@ -33,6 +33,8 @@ pub struct Bench {
     /// Whether answers may be put off, and whether the last one was.
     pub puts_off: bool,
     pub has_put_off: bool,
+    /// Whether the replica may be told the name of a key in place of its value.
+    pub may_refer: bool,
     /// Bytes that it copied into its answer and its effects.
     pub copied: usize,
 }
@@ -50,6 +52,7 @@ impl Bench {
             notices: Vec::new(),
             puts_off: true,
             has_put_off: false,
+            may_refer: false,
             copied: 0,
         }
     }
@@ -65,6 +68,7 @@ impl Bench {
         let source = Source::of(Bytes::copy_from_slice(&buffer));
         let mut out = Rope::new();
         let mut effects = Effects::new(true);
+        effects.may_refer = self.may_refer;
         effects.notices.want(Classes::parse("AKEmn"));
         let mut later = None;
         let mut call = Call {

@@ -152,8 +152,17 @@ impl Batch {
         let (keyspace, reputation) = (&partition.keyspace, &node.scripts.reputation);
         let names = Names::of(&keyspace.databases, caller);
         let now_ms = self.means.now_ms;
-        let time = Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed: false }
-            .time(&self.means.source);
+        let time = Prospect {
+            spec,
+            args,
+            names: &names,
+            keyspace,
+            reputation,
+            now_ms,
+            is_followed: false,
+            may_refer: false,
+        }
+        .time(&self.means.source);
         if time >= LENGTHY {
             return false;
         }

@@ -123,7 +123,7 @@ fn demand(prospect: &Prospect<'_>, known: usize) -> Option<Demand> {
             args.iter().skip(first).step_by(step).any(|value| Source::shares(value.len(), args.bytes()))
         });
         let copied =
-            if is_one_value { 0 } else { args.bytes() } + if prospect.makes_string() { 0 } else { result };
+            if is_one_value { 0 } else { args.bytes() } + if prospect.is_result_kept() { 0 } else { result };
         Demand { stored: known + result, scratch: STORED_TIMES * copied }
     })
 }

@@ -14,8 +14,8 @@ use crate::store::Source;
 
 /// Bytes in which any header ends.
 const HEADER_BYTES_MAX: usize = 16;
-/// A value that the store keeps as it came is among so many first arguments: `LINSERT key BEFORE pivot value`.
-const VALUE_PLACES: usize = 5;
+/// A value that the store keeps as it came is among so many first arguments: `ZADD key XX GT CH INCR score member`.
+const VALUE_PLACES: usize = 8;
 /// A string that is not kept as it came is copied so often: into the store, and into its effect.
 const COPIES: usize = 2;
 /// What each argument takes beside its bytes: where it stands in the request, and as an item of a collection.
@@ -123,7 +123,8 @@ mod tests {
     #[test]
     fn a_value_that_is_kept_as_it_came_takes_no_more() {
         assert_eq!(["set k V EX 9", "HSET k f V", "LINSERT k AFTER p V"].map(copies), [Some(0); 3]);
-        assert_eq!(["SADD k V", "MSET k V l V", "KORUM EXEC 0 w V"].map(copies), [Some(2); 3]);
+        assert_eq!(["SADD k V", "ZADD k XX GT CH INCR 1 V"].map(copies), [Some(0); 2]);
+        assert_eq!(["XADD k * f V", "MSET k V l V", "KORUM EXEC 0 w V"].map(copies), [Some(2); 3]);
         assert_eq!(["KORUM EVAL 0 d s 1 k V", "EVAL s 1 k V"].map(copies), [Some(3), Some(4)]);
         assert_eq!(["GET V", "SREM k V", "EVAL_RO s 1 k V", "KORUM V", "V"].map(copies), [None; 5]);
     }

@@ -244,7 +244,7 @@ impl Rebalancer {
         for copy in primary.copies.iter() {
             if let Some(link) = copy.link().filter(|_| copy.is_catching_up()) {
                 let needs_room = copy.may_wait_for_room() && !keyspace.is_empty();
-                if needs_room && self.streams.has_no_room(&self.node, id, link, now) {
+                if needs_room && self.streams.has_no_room(id, link, now) {
                     found.full.insert(copy.node);
                     continue;
                 }

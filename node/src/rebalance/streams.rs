@@ -18,7 +18,7 @@ use crate::replication::copies::PeerCopy;
 use crate::replication::link::Link;
 use crate::replication::primary::Sent;
 use crate::replication::promise::ASKING_BYTES_MIN;
-use crate::store::limit::Room;
+use crate::store::limit::{Room, room_for_copy};
 use crate::store::{Partition, Role};
 
 /// Bytes of chunks that are read before a pause: a fraction of a millisecond of work, here and at the target.
@@ -61,10 +61,26 @@ impl Stream {
     }
 }
 
-/// All streams of a node.
-pub struct Streams {
+/// How much may be sent: by all streams together, and on each link.
+struct Pace {
     throttle: Throttle,
     window: Window,
+}
+
+impl Pace {
+    fn has_room(&mut self, link: &Arc<Link>) -> bool {
+        self.throttle.has_room() && self.window.has_room(link)
+    }
+
+    fn note(&mut self, link: &Arc<Link>, sent: &Sent) {
+        self.throttle.take(sent.bytes);
+        self.window.add(link, sent.place, sent.bytes);
+    }
+}
+
+/// All streams of a node.
+pub struct Streams {
+    pace: Pace,
     questions: Questions,
     waiting: Vec<Stream>,
 }
@@ -74,12 +90,13 @@ impl Streams {
     #[must_use]
     pub fn new(node: &Node) -> Self {
         let throttle = Throttle::new(node.config().rebalance.bytes_per_second, node.clock().now());
-        Self { throttle, window: Window::default(), questions: Questions::default(), waiting: Vec::new() }
+        let pace = Pace { throttle, window: Window::default() };
+        Self { pace, questions: Questions::default(), waiting: Vec::new() }
     }
 
     /// These wait, and no others; the first are served first.
     pub fn replace(&mut self, waiting: Vec<Stream>) {
-        self.window.forget_broken();
+        self.pace.window.forget_broken();
         self.waiting = waiting;
     }
 
@@ -92,42 +109,36 @@ impl Streams {
     /// How long it takes until the throttle lets something be sent.
     #[must_use]
     pub fn wait(&self) -> Duration {
-        self.throttle.wait()
+        self.pace.throttle.wait()
     }
 
     /// Has a new copy to wait for longer, since its node is full or has refused its next chunk?
     #[must_use]
-    pub fn has_no_room(&self, node: &Node, id: PartitionId, link: &Arc<Link>, now: Tick) -> bool {
-        self.questions.is_refused(id, link)
-            || matches!(node.limit.peers.room_for_copy(link, now), Room::None(_))
+    pub fn has_no_room(&self, id: PartitionId, link: &Arc<Link>, now: Tick) -> bool {
+        self.questions.is_refused(id, link) || matches!(room_for_copy(link, now), Room::None(_))
     }
 
     /// Takes note of what has become of the long chunks for which room was asked.
     pub fn hear(&mut self, now: Tick) {
-        self.questions.hear(now, |link, sent| {
-            self.throttle.take(sent.bytes);
-            self.window.add(link, sent.place, sent.bytes);
-        });
+        self.questions.hear(now, |link, sent| self.pace.note(link, &sent));
     }
 
     /// Sends a repair or a chunk to each copy that has room for it, until the slice is full.
     pub fn send_slice(&mut self, node: &Arc<Node>) {
-        self.throttle.limit(node.config().rebalance.bytes_per_second);
+        self.pace.throttle.limit(node.config().rebalance.bytes_per_second);
         let now = node.clock().now();
-        self.throttle.refill(now);
+        self.pace.throttle.refill(now);
         self.hear(now);
         let mut bytes = 0;
         self.waiting.retain(|stream| {
             let Stream { partition: id, link, needs_room } = stream;
-            if bytes >= SLICE_BYTES || !self.throttle.has_room() || !self.window.has_room(link) {
+            if bytes >= SLICE_BYTES || !self.pace.has_room(link) {
                 return true;
             }
             if *needs_room && self.questions.is_refused(*id, link) {
                 return false;
             }
-            if *needs_room
-                && (self.questions.is_open(link) || node.limit.peers.room_for_copy(link, now) != Room::Enough)
-            {
+            if *needs_room && (self.questions.is_open(link) || room_for_copy(link, now) != Room::Enough) {
                 return true;
             }
             let Some(mut held) = node.store().try_lock(*id) else { return true };
@@ -141,8 +152,7 @@ impl Streams {
             };
             if let Some(sent) = stream.send(node, &mut held, fits) {
                 bytes += sent.bytes;
-                self.throttle.take(sent.bytes);
-                self.window.add(link, sent.place, sent.bytes);
+                self.pace.note(link, &sent);
             }
             stream.is_waiting(&held)
         });

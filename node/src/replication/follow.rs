@@ -10,6 +10,7 @@
 //! A partition that is always being written stays in the large lane after its stream. So short writes of that lane are
 //! applied as small frames are, as long as nothing is aside.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use super::aside::Aside;
 use super::effect::Effect;
 use super::message::{self, Body, HEADER_BYTES, Message};
 use super::promise::Pledge;
-use super::replica::{self, Refused};
+use super::replica::{self, Refused, Strings};
 use super::session::{ANSWER, DEMAND, LARGE_MESSAGES, MESSAGES, VERDICT};
 use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
@@ -281,14 +282,19 @@ async fn apply_frame(
         let is_large = before - input.len() > PIECE_BYTES;
         let mut _scratch = Scratch::default();
         if is_large {
-            let ranges: Vec<_> = replica::strings(&message)
+            let Strings { kept, removed_bytes } = replica::strings(&message);
+            let ranges: Vec<_> = kept
                 .into_iter()
                 .filter_map(|string| source.position(string).map(|at| at..at + string.len()))
                 .collect();
             if !ranges.iter().any(|range| Source::shares(range.len(), body.len())) {
-                _scratch = Scratch::without_turn(node, STORED_TIMES * (before - input.len())).await;
+                _scratch =
+                    Scratch::without_turn(node, STORED_TIMES * (before - input.len() - removed_bytes)).await;
             }
-            source.copy_out(ranges.into_iter()).await;
+            // A member that moves is copied when it has left its old room.
+            if removed_bytes < ranges.iter().map(Range::len).sum() {
+                source.copy_out(ranges.into_iter()).await;
+            }
         }
         let (store, id) = (node.store(), message.partition);
         let takes_long = !message.is_streamed() && (is_large || is_aside && is_lengthy(store, &message));

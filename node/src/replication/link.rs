@@ -13,8 +13,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
+use korum_protocol::peer::frame::VERSION;
 use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
 use tokio::sync::Notify;
@@ -104,6 +106,10 @@ pub struct Link {
     is_at_brim: AtomicBool,
     /// The [`Degree`] of the peer's shortage; 0 is none.
     shortage: AtomicU8,
+    /// Since when that is pressing, or worse; a [`Tick`].
+    pressing_since: AtomicU64,
+    /// Of the peer protocol.
+    version: AtomicU8,
     rechecks: AtomicU64,
     questions: AtomicU64,
 }
@@ -144,6 +150,8 @@ impl Link {
             broken: AtomicBool::new(false),
             is_at_brim: AtomicBool::new(false),
             shortage: AtomicU8::new(0),
+            pressing_since: AtomicU64::new(0),
+            version: AtomicU8::new(VERSION),
             rechecks: AtomicU64::new(0),
             questions: AtomicU64::new(0),
         }
@@ -320,14 +328,35 @@ impl Link {
         }
     }
 
+    /// Its connection speaks this version of the peer protocol. To be said before any answer is read.
+    pub(super) fn note_version(&self, version: u8) {
+        self.version.store(version, Ordering::Relaxed);
+    }
+
+    /// Does it speak this version, or a later one?
+    pub(super) fn speaks(&self, version: u8) -> bool {
+        self.version.load(Ordering::Relaxed) >= version
+    }
+
     /// Is the peer as short of memory as this, or shorter, by its last word?
     #[must_use]
     pub fn is_short(&self, degree: Degree) -> bool {
         self.shortage.load(Ordering::Relaxed) >= degree as u8
     }
 
+    /// For how long it has said that it is far above its limit; zero if it does not.
+    #[must_use]
+    pub fn pressing_for(&self, now: Tick) -> Duration {
+        let since =
+            self.is_short(Degree::Pressing).then(|| Tick(self.pressing_since.load(Ordering::Relaxed)));
+        since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
     /// That is its word now.
-    pub fn note_shortage(&self, degree: Option<Degree>) {
+    pub fn note_shortage(&self, degree: Option<Degree>, now: Tick) {
+        if degree >= Some(Degree::Pressing) && !self.is_short(Degree::Pressing) {
+            self.pressing_since.store(now.0, Ordering::Relaxed);
+        }
         self.shortage.store(degree.map_or(0, |degree| degree as u8), Ordering::Relaxed);
     }
 

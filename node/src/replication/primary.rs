@@ -13,7 +13,7 @@ use korum_protocol::rope::Rope;
 use super::answer::{Compared, Standing};
 use super::copies::{Copies, PeerCopy, Stage};
 use super::credit::Balance;
-use super::effect::{Effect, Effects};
+use super::effect::{CARRIED_SINCE, Effect, Effects};
 use super::history::History;
 use super::link::{Link, Place};
 use super::message::{Body, Message, SERVICE_BYTES};
@@ -200,6 +200,14 @@ impl Primary {
     #[must_use]
     pub fn is_followed(&self) -> bool {
         !self.copies.is_empty()
+    }
+
+    /// May the next effects name a key in place of its value? Not while a copy is streamed, which may lack that key.
+    #[must_use]
+    pub fn may_refer(&self) -> bool {
+        let understands =
+            |copy: &PeerCopy| matches!(&copy.stage, Stage::Live { link, .. } if link.speaks(CARRIED_SINCE));
+        self.copies.iter().all(|copy| understands(copy) || !copy.is_fed())
     }
 
     /// What an answer that saw the present content has to wait for; adds it to `waits`.

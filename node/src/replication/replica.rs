@@ -22,6 +22,8 @@ use crate::store::{
 
 /// So many effects of one command may take milliseconds.
 const LENGTHY_EFFECTS: u32 = 1000;
+/// To clone an item of a collection, at worst: one with a deadline.
+const CLONED_NANOS: usize = 50;
 
 /// Why a message was not applied. The link is given up: what it acknowledged would no longer mean
 /// that it was applied.
@@ -154,6 +156,9 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
         Effect::Overwrite { key, offset, bytes } => {
             keyspace.edit_bytes(key, |_| offset.saturating_add(bytes.len()))
         }
+        Effect::Carried { from, stays: true, .. } => {
+            keyspace.peek(from, 0).map_or(0, |entry| entry.value().items() * CLONED_NANOS)
+        }
         Effect::Change { key, change: Change::List(ListChange::RemoveEqual { item, limit, from_back }) } => {
             match keyspace.peek(key, 0).map(|entry| entry.value()) {
                 Some(ValueRef::List(list)) => search_nanos(list, || has_near(list, item, limit, from_back)),
@@ -171,9 +176,17 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
         || effects.map(nanos).fold(0, usize::saturating_add) as u128 >= LENGTHY.as_nanos()
 }
 
-/// The strings of the effects in a message, as far as they can be read: the long ones among them may have to be
-/// copied before the message is applied.
-pub fn strings<'a>(message: &Message<&'a [u8]>) -> Vec<&'a [u8]> {
+/// What takes room in a long message.
+#[derive(Default)]
+pub struct Strings<'a> {
+    /// The long ones that the store keeps as they are: they may have to be copied before the message is applied.
+    pub kept: Vec<&'a [u8]>,
+    /// Bytes of members that are removed, of which nothing is stored.
+    pub removed_bytes: usize,
+}
+
+/// The strings of the effects in a message, as far as they can be read.
+pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
     let mut bytes = match message.body {
         Body::Effects { bytes, .. }
         | Body::Passing { bytes }
@@ -182,15 +195,19 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Vec<&'a [u8]> {
         | Body::Repair { bytes, .. } => bytes,
         Body::Compare { .. } | Body::Complete { .. } => &[],
     };
-    let mut strings = Vec::new();
+    let mut strings = Strings::default();
     while let Ok(effect) = Effect::decode(&mut bytes) {
         match effect {
             Effect::Set { value: ValueRef::String(StringRef::Bytes(string)), .. }
                 if string.len() >= HELD_BYTES_MIN =>
             {
-                strings.push(string);
+                strings.kept.push(string);
             }
-            Effect::Change { change, .. } => strings.extend(change.long_item().map(Item::bytes)),
+            Effect::Collection { state, .. } => strings.kept.extend(state.long_items()),
+            Effect::Change { change, .. } => {
+                strings.kept.extend(change.long_item().map(Item::bytes));
+                strings.removed_bytes += change.removed_member().map_or(0, |member| member.len());
+            }
             _ => {}
         }
     }

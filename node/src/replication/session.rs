@@ -67,7 +67,8 @@ pub async fn keep_link(node: Arc<Node>, peer: NodeId, incarnation: Incarnation) 
 /// Serves one connection until it ends or the map no longer shows that run up.
 async fn run_link(node: &Arc<Node>, link: &Arc<Link>, connection: PeerConnection) {
     let PeerConnection { mut reader, mut writer, .. } = connection;
-    if writer.version() >= PROMISE_SINCE {
+    link.note_version(writer.version());
+    if link.speaks(PROMISE_SINCE) {
         link.asker.open();
     }
     let result = tokio::select! {

@@ -239,8 +239,16 @@ impl<'c, 'a> Commands<'c, 'a> {
             }
             self.grown = grown;
         }
-        let prospect =
-            Prospect { spec, args: &args, names: &names, keyspace, reputation, now_ms, is_followed: true };
+        let prospect = Prospect {
+            spec,
+            args: &args,
+            names: &names,
+            keyspace,
+            reputation,
+            now_ms,
+            is_followed: true,
+            may_refer: self.call.effects.may_refer,
+        };
         watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));
         nested.source = source;

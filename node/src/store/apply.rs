@@ -5,6 +5,7 @@
 
 use korum_protocol::limits::BULK_BYTES_MAX;
 
+use super::entry::Taken;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
 use super::keyspace::{Keyspace, Place};
 use super::position::HashPosition;
@@ -44,11 +45,21 @@ impl Keyspace {
                 self.put(place, value, deadline_ms, garbage);
             }
             Effect::Collection { state, deadline_ms, .. } => {
-                self.put_value(place, state.to_value(), deadline_ms, garbage);
+                self.put_value(place, state.to_value(source), deadline_ms, garbage);
             }
             Effect::Parted { deadline_ms, .. } => {
                 if let Some(value) = self.take_arrived(key) {
                     self.put_value(place, value, deadline_ms, garbage);
+                }
+            }
+            Effect::Carried { from, stays, .. } => {
+                if let Some(Taken { value, deadline_ms }) = self.take_or_clone(self.place(from), stays) {
+                    self.put_value(place, value, deadline_ms, garbage);
+                } else {
+                    tracing::error!(
+                        "a key that the primary has renamed or copied is missing here, and so is its new name"
+                    );
+                    self.remove(place, garbage);
                 }
             }
             Effect::Change { change, .. } => {
@@ -65,6 +76,16 @@ impl Keyspace {
             Effect::Overwrite { offset, bytes, .. } => self.overwrite(place, offset, bytes),
         }
         Some(place.position)
+    }
+
+    /// What a key holds, for another key: the first one `stays`, or is removed. What is large is shared, not copied.
+    pub fn take_or_clone(&mut self, place: Place<'_>, stays: bool) -> Option<Taken> {
+        if !stays {
+            return self.take(place);
+        }
+        self.share(place);
+        self.peek(place.key, 0)
+            .map(|entry| Taken { value: entry.to_value(), deadline_ms: entry.deadline_ms() })
     }
 
     /// Appends to a string; a missing key is created.

@@ -135,24 +135,39 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The item that it brings to a hash or a list, if that is long.
+    /// The item that it brings, if that is long.
     #[must_use]
     pub fn long_item(mut self) -> Option<Item<'a>> {
         self.item_mut().copied().filter(|item| item.is_long())
+    }
+
+    /// The member that it removes. That is only looked for, so nobody copies it.
+    #[must_use]
+    pub fn removed_member(self) -> Option<Item<'a>> {
+        match self {
+            Self::Set(SetChange::Remove { member }) | Self::SortedSet(SortedSetChange::Remove { member }) => {
+                Some(member)
+            }
+            _ => None,
+        }
     }
 
     /// Lets `work` have it with its long item held: as a part of `source`, if it is not held yet.
     #[inline]
     pub fn held<R>(self, source: &Source, work: impl FnOnce(Change<'_>) -> R) -> R {
         let Some(Item::Plain(long)) = self.long_item() else { return work(self) };
-        let (kept, mut change): (_, Change<'_>) = (source.keep(long), self);
-        change.item_mut().into_iter().for_each(|item| *item = Item::Held(&kept));
-        work(change)
+        source.as_item(long, |held| {
+            let mut change: Change<'_> = self;
+            change.item_mut().into_iter().for_each(|item| *item = held);
+            work(change)
+        })
     }
 
     fn item_mut(&mut self) -> Option<&mut Item<'a>> {
         match self {
             Self::Hash(HashChange::Set { value: item, .. })
+            | Self::Set(SetChange::Add { member: item })
+            | Self::SortedSet(SortedSetChange::Put { member: item, .. })
             | Self::List(
                 ListChange::PushFront { item }
                 | ListChange::PushBack { item }

@@ -31,14 +31,14 @@ impl Edit {
                 _ => HashChange::Set { field: item, value: (&value).into() },
             })),
             Kind::Set => see(&Change::Set(match self.what % 3 {
-                0 => SetChange::Remove { member: item },
-                _ => SetChange::Add { member: item },
+                0 => SetChange::Remove { member: item.into() },
+                _ => SetChange::Add { member: item.into() },
             })),
             Kind::SortedSet => see(&Change::SortedSet(match self.what % 3 {
-                0 => SortedSetChange::Remove { member: item },
+                0 => SortedSetChange::Remove { member: item.into() },
                 _ => {
                     let score = Score::new((self.number % 7) as f64).expect("a number");
-                    SortedSetChange::Put { member: item, score }
+                    SortedSetChange::Put { member: item.into(), score }
                 }
             })),
             Kind::List => see(&Change::List(match self.what % 12 {

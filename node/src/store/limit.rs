@@ -13,7 +13,7 @@
 //! ahead. A limit that is too small for the node itself cannot be kept anyway, and leaves room for data.
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
-//! copies of says so to their primaries, and they evict for it.
+//! copies of says so to their primaries (`tell`), and they evict for it.
 
 pub mod again;
 mod booking;
@@ -29,6 +29,7 @@ mod scratch;
 mod shares;
 mod surplus;
 mod swell;
+mod tell;
 mod watch;
 
 use std::collections::VecDeque;
@@ -38,7 +39,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use korum_protocol::command::CommandId;
-use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 use tokio::sync::Notify;
 
@@ -50,6 +50,7 @@ pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
 pub use self::pages::choose_pages;
 use self::peers::Peers;
+pub use self::peers::room_for_copy;
 pub use self::pins::Pin;
 use self::pins::Pins;
 use self::ration::Ration;
@@ -64,7 +65,6 @@ use super::evict::Policy;
 use crate::admin::process;
 use crate::config::live::POLICIES;
 use crate::node::Node;
-use crate::replication::answer::{Degree, Shortage};
 
 /// The answer to a command for which there is no room.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -94,19 +94,10 @@ const LOSS_STEP: u64 = 8;
 
 /// Above the limit by this part of it, nothing is written but by those who make room.
 const OVER_MAX: u64 = 32;
-/// A node is full when data has taken so many tenths of the room of buffers. Writes take five at most, so one that they have
-/// filled gets back all that it had before a new start, and so does one that takes its place.
-const FULL_TENTHS: u64 = 6;
-/// With so many it is overfull: writes to its unfinished copies would take it beyond the tenth.
-const OVERFULL_TENTHS: u64 = 8;
 /// This part of what the limit leaves for data stays, however much is on its way.
 const STAYING_PART: u64 = 4;
 /// A result is there so many times: as it is made, in the store, and on its way to the copies.
 const RESULT_COPIES: usize = 3;
-/// The part of the limit that primaries are asked for at once. Several may hear it, so what goes may be more.
-const ASKED_PART: u64 = 256;
-/// Or this part of what is too much, if that is more, as when the limit was lowered.
-const ASKED_EXCESS_PART: u64 = 16;
 /// For so long other primaries may still make room on a node, though this one cannot.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The same where any key may go, so that they surely will: less than a request may take by default.
@@ -341,29 +332,6 @@ impl Node {
             (_, Some(policy)) if !policy.is_volatile => self.room_for_data(),
             (limit, _) => limit.saturating_sub(self.used_memory()).max(limit / OVER_MAX),
         }
-    }
-
-    /// What a primary is told of this node, which has copies of its partitions.
-    #[must_use]
-    pub fn shortage(&self, primary: NodeId) -> Option<Shortage> {
-        let excess = self.excess(self.limit.here.expected())?;
-        let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
-        let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
-        let degree = match self.used_memory().saturating_sub(excess.limit) {
-            over if over > of_buffers(excess.limit, OVERFULL_TENTHS) => Degree::Overfull,
-            over if over > of_buffers(excess.limit, FULL_TENTHS) => Degree::Full,
-            _ if excess.is_pressing() || self.limit.is_awaited() => Degree::Pressing,
-            _ => Degree::Slight,
-        };
-        Some(Shortage { bytes, degree })
-    }
-
-    /// Bytes of writes that each primary may have under way to this node; `None` without a limit.
-    #[must_use]
-    pub fn credit(&self) -> Option<u64> {
-        let limit = Some(self.live.maxmemory()).filter(|&limit| limit > 0)?;
-        let primaries = self.view_guard().map.nodes.len().saturating_sub(1).max(1);
-        Some(self.limit.swell.spare(limit) / primaries as u64)
     }
 
     /// Bytes that such a command is taken to bring beyond what is known of it. Where no key may go there are none: it

@@ -20,7 +20,6 @@ use hashbrown::HashTable;
 use smallvec::SmallVec;
 
 use super::gather::{Mover, Pieces, Scattered};
-use super::text::Text;
 use crate::executor::pause_in_freeing;
 
 /// Items of a block. With more, blocks would stand in larger pages of the allocator, which seldom become free as a whole.
@@ -39,12 +38,6 @@ const ALLOCATED_BYTES: usize = 2 * size_of::<usize>();
 pub trait Named {
     /// The name, which stays the same as long as the item is held.
     fn name(&self) -> &[u8];
-}
-
-impl Named for Text {
-    fn name(&self) -> &[u8] {
-        self
-    }
 }
 
 impl Named for Cow<'_, [u8]> {

@@ -12,7 +12,6 @@
 //! key as it was. If the key ends or is replaced meanwhile, nothing more comes of it, and the chunk holds what is
 //! there then.
 
-use bytes::BytesMut;
 use korum_protocol::rope::Rope;
 
 use super::collection::Change;
@@ -57,7 +56,7 @@ pub(super) struct Leaving {
     position: HashPosition,
     sent: Prefix,
     /// What happened to the prefix since it was last asked for, as effects.
-    changes: BytesMut,
+    changes: Rope,
 }
 
 /// A collection of which some parts have arrived.
@@ -97,7 +96,7 @@ impl Keyspace {
         let key = entry.key().into();
         self.parts_begun += 1;
         let id = PartsId(self.parts_begun);
-        self.leaving.push(Leaving { id, key, position, sent, changes: BytesMut::new() });
+        self.leaving.push(Leaving { id, key, position, sent, changes: Rope::new() });
         Some(id)
     }
 
@@ -118,11 +117,11 @@ impl Keyspace {
     ) -> Option<bool> {
         let leaving = self.leaving.iter_mut().find(|leaving| leaving.id == id)?;
         let slot = self.table.find(leaving.position, &leaving.key)?;
-        out.extend_from_slice(&leaving.changes);
+        out.append(&leaving.changes);
         let value = self.table.get(slot).value();
         let (sent, is_last) = put_part(out, &leaving.key, value, leaving.sent, budget_bytes);
         fits(out.len()).then(|| {
-            (leaving.sent, leaving.changes) = (sent, BytesMut::new());
+            (leaving.sent, leaving.changes) = (sent, Rope::new());
             is_last
         })
     }
@@ -131,7 +130,7 @@ impl Keyspace {
     pub fn take_part_changes(&mut self, id: PartsId) -> Option<Rope> {
         let leaving = self.leaving.iter_mut().find(|leaving| leaving.id == id)?;
         let changes = std::mem::take(&mut leaving.changes);
-        (!changes.is_empty()).then(|| Rope::from(&changes[..]))
+        (!changes.is_empty()).then_some(changes)
     }
 
     /// The key of a collection of which all parts were read, and its deadline; its copying ends with that.
@@ -179,7 +178,7 @@ impl Keyspace {
             let arriving = self.arriving.as_mut().filter(|arriving| effect.key() == Some(&arriving.key[..]));
             let Some(arriving) = arriving else { return Err(EffectError::NotOfChunk) };
             match effect {
-                Effect::Collection { state, .. } if state.append_to(&mut arriving.value) => {}
+                Effect::Collection { state, .. } if state.append_to(&mut arriving.value, source) => {}
                 // What is empty now may get more.
                 Effect::Change { change, .. } => {
                     change.held(source, |change| change.apply(&mut arriving.value))
@@ -222,7 +221,7 @@ pub(super) fn follow(all: &mut Vec<Leaving>, key: &[u8], value: ValueRef<'_>, ch
 
 impl Leaving {
     fn note(&mut self, change: Change<'_>) {
-        Effect::Change { key: &self.key, change }.encode(&mut self.changes);
+        Effect::encode_change(&self.key, &change, &Source::none(), &mut self.changes);
     }
 
     fn follow(&mut self, value: ValueRef<'_>, change: &Change<'_>) {
@@ -232,23 +231,24 @@ impl Leaving {
             }
             (ValueRef::Set(set), Change::Set(change), Prefix::Items(sent)) => {
                 let (SetChange::Add { member } | SetChange::Remove { member }) = change;
-                if set.index_of(member).is_none_or(|index| index >= sent) {
+                if set.index_of(&member).is_none_or(|index| index >= sent) {
                     return;
                 }
                 if matches!(change, SetChange::Remove { .. })
-                    && let Some(moved) = self.moves(set.len(), sent).and_then(|last| set.nth(last))
+                    && let Some(member) = self.moves(set.len(), sent).and_then(|last| set.table_item(last))
                 {
-                    self.note(Change::Set(SetChange::Add { member: &moved.bytes() }));
+                    self.note(Change::Set(SetChange::Add { member }));
                 }
                 self.note(Change::Set(change));
             }
             (ValueRef::SortedSet(set), Change::SortedSet(change), Prefix::Items(sent)) => {
                 let (SortedSetChange::Put { member, .. } | SortedSetChange::Remove { member }) = change;
-                if set.index_of(member).is_none_or(|index| index >= sent) {
+                if set.index_of(&member).is_none_or(|index| index >= sent) {
                     return;
                 }
                 if matches!(change, SortedSetChange::Remove { .. })
-                    && let Some((member, score)) = self.moves(set.len(), sent).and_then(|last| set.nth(last))
+                    && let Some((member, score)) =
+                        self.moves(set.len(), sent).and_then(|last| set.table_item(last))
                 {
                     self.note(Change::SortedSet(SortedSetChange::Put { member, score }));
                 }

@@ -11,9 +11,11 @@ use super::collection::{Collection, Scan};
 use super::gather::{Mover, Pieces};
 use super::int_set::{IntSet, IntSetRef};
 use super::integer;
+use super::item::Item;
+use super::member::Member;
 use super::members::Members;
 use super::packed::{Packed, PackedRef};
-use super::text::{Account, Text};
+use super::text::Account;
 use super::value::{StringRef, ValueRef};
 
 /// Most members of a set of integers (Redis' default).
@@ -36,13 +38,13 @@ enum Form {
 
 #[derive(Clone, Debug, Default)]
 struct Table {
-    members: Members<Text>,
+    members: Members<Member>,
     texts: Account,
 }
 
 impl Table {
-    fn add(&mut self, member: &[u8]) {
-        if self.members.find(member).is_none() {
+    fn add(&mut self, member: Item<'_>) {
+        if self.members.find(&member).is_none() {
             self.texts.add(member.len());
             self.members.push(member.into());
         }
@@ -62,12 +64,12 @@ pub enum SetChange<'a> {
     /// It has this member now.
     Add {
         /// The member.
-        member: &'a [u8],
+        member: Item<'a>,
     },
     /// The member is gone.
     Remove {
         /// The member.
-        member: &'a [u8],
+        member: Item<'a>,
     },
 }
 
@@ -188,6 +190,19 @@ impl<'a> SetRef<'a> {
         }
     }
 
+    /// The same, to be kept; a long one is not copied.
+    #[must_use]
+    pub fn member_at(self, index: usize) -> Option<Member> {
+        let copy = || self.nth(index).map(|member| Item::Plain(&member.bytes()).into());
+        self.table_item(index).map(Member::from).or_else(copy)
+    }
+
+    /// The member of a table with this index, held if it is long.
+    #[must_use]
+    pub fn table_item(self, index: usize) -> Option<Item<'a>> {
+        if let FormRef::Table(table) = self.0 { table.members.get(index).map(Member::item) } else { None }
+    }
+
     /// The index of a member of a table in the set's order.
     #[must_use]
     pub fn index_of(self, member: &[u8]) -> Option<usize> {
@@ -290,13 +305,18 @@ impl Set {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &SetChange<'_>) {
         match *change {
-            SetChange::Add { member } => self.add(member),
-            SetChange::Remove { member } => self.remove(member),
+            SetChange::Add { member } => self.keep(member),
+            SetChange::Remove { member } => self.remove(&member),
         }
     }
 
     /// Adds a member that may be there.
     pub fn add(&mut self, member: &[u8]) {
+        self.keep(member.into());
+    }
+
+    fn keep(&mut self, item: Item<'_>) {
+        let member = item.bytes();
         if let Form::Integers(integers) = &mut self.0 {
             match integer::parse(member) {
                 Some(number) => {
@@ -325,7 +345,7 @@ impl Set {
             self.unpack();
         }
         if let Form::Table(table) = &mut self.0 {
-            table.add(member);
+            table.add(item);
         }
     }
 
@@ -349,7 +369,7 @@ impl Set {
     fn unpack(&mut self) {
         if !self.view().is_table() {
             let mut table = Box::<Table>::default();
-            self.view().iter().for_each(|member| table.add(&member.bytes()));
+            self.view().iter().for_each(|member| table.add(Item::Plain(&member.bytes())));
             self.0 = Form::Table(table);
         }
     }
@@ -435,10 +455,10 @@ mod tests {
             for (what, kind, number) in steps {
                 let member = member(kind % kinds, number);
                 if what == 0 {
-                    set.apply(&SetChange::Remove { member: &member });
+                    set.apply(&SetChange::Remove { member: Item::Plain(&member) });
                     model.remove(&member);
                 } else {
-                    set.apply(&SetChange::Add { member: &member });
+                    set.apply(&SetChange::Add { member: Item::Plain(&member) });
                     model.insert(member.clone());
                 }
                 prop_assert_eq!(set.view().contains(&member), model.contains(&member));

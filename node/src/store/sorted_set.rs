@@ -8,11 +8,13 @@
 
 use super::collection::{Collection, Scan};
 use super::gather::{Mover, Pieces};
+use super::item::Item;
+use super::member::Member;
 use super::members::Members;
 use super::packed::{Packed, PackedRef};
 use super::ranks::{Ranked, Ranks};
 use super::score::Score;
-use super::text::{Account, Text};
+use super::text::Account;
 use super::value::ValueRef;
 
 /// Most members of a packed sorted set, and the longest, bytes (Redis' defaults).
@@ -33,7 +35,7 @@ enum Form {
 
 #[derive(Clone, Debug, Default)]
 struct Table {
-    members: Members<(Text, Score)>,
+    members: Members<(Member, Score)>,
     /// Indexes of the table, in order. (Four thousand million members do not fit a node.)
     ranks: Ranks,
     texts: Account,
@@ -45,14 +47,14 @@ pub enum SortedSetChange<'a> {
     /// The member has this score now.
     Put {
         /// The member.
-        member: &'a [u8],
+        member: Item<'a>,
         /// Its score.
         score: Score,
     },
     /// The member is gone.
     Remove {
         /// The member.
-        member: &'a [u8],
+        member: Item<'a>,
     },
 }
 
@@ -92,7 +94,8 @@ impl Table {
         Some((index, self.members.get(index)?.1))
     }
 
-    fn put(&mut self, member: &[u8], score: Score) {
+    fn put(&mut self, item: Item<'_>, score: Score) {
+        let member = item.bytes();
         let index = match self.find(member) {
             Some((_, old)) if old == score => return,
             Some((index, old)) => {
@@ -104,7 +107,7 @@ impl Table {
             }
             None => {
                 self.texts.add(member.len());
-                self.members.push((member.into(), score))
+                self.members.push((item.into(), score))
             }
         };
         let mut ranks = std::mem::take(&mut self.ranks);
@@ -278,6 +281,20 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
+    /// The same of a table; a long member is held.
+    #[must_use]
+    pub fn table_item(self, index: usize) -> Option<(Item<'a>, Score)> {
+        self.forms().1?.members.get(index).map(|(member, score)| (member.item(), *score))
+    }
+
+    /// One of its members, to be kept; a long one is not copied.
+    #[must_use]
+    pub fn to_member(self, member: &[u8]) -> Member {
+        let plain = Item::Plain(member);
+        let held = plain.is_long().then(|| self.table_item(self.index_of(member)?)).flatten();
+        held.map_or(plain, |(held, _)| held).into()
+    }
+
     /// The index of a member of a table in the set's own order.
     #[must_use]
     pub fn index_of(self, member: &[u8]) -> Option<usize> {
@@ -368,13 +385,18 @@ impl SortedSet {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &SortedSetChange<'_>) {
         match *change {
-            SortedSetChange::Put { member, score } => self.put(member, score),
-            SortedSetChange::Remove { member } => self.remove(member),
+            SortedSetChange::Put { member, score } => self.keep(member, score),
+            SortedSetChange::Remove { member } => self.remove(&member),
         }
     }
 
     /// Gives a member a score.
     pub fn put(&mut self, member: &[u8], score: Score) {
+        self.keep(member.into(), score);
+    }
+
+    fn keep(&mut self, item: Item<'_>, score: Score) {
+        let member = item.bytes();
         if let Form::Packed(packed) = &mut self.0 {
             let place = packed.as_ref().position(member, 2);
             if place.is_some()
@@ -391,7 +413,7 @@ impl SortedSet {
             self.unpack();
         }
         if let Form::Table(table) = &mut self.0 {
-            table.put(member, score);
+            table.put(item, score);
         }
     }
 
@@ -409,7 +431,7 @@ impl SortedSet {
     /// Becomes a table, in the same order.
     fn unpack(&mut self) {
         let mut table = Box::<Table>::default();
-        self.view().iter().for_each(|(member, score)| table.put(member, score));
+        self.view().iter().for_each(|(member, score)| table.put(member.into(), score));
         self.0 = Form::Table(table);
     }
 

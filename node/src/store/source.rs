@@ -11,6 +11,8 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
+use super::item::Item;
+
 /// Bytes copied before other tasks of the thread get their turn: a few hundred microseconds.
 const COPY_BYTES: usize = 1 << 20;
 /// What a string keeps of a buffer beside itself is this part of it at most.
@@ -113,6 +115,13 @@ impl Source {
         let copy = self.copies.iter().find(|(at, copy)| *at == start && copy.len() == string.len());
         let shared = || self.may_share(string.len()).then(|| self.buffer.slice(start..start + string.len()));
         copy.map(|(_, copy)| copy.clone()).or_else(shared)
+    }
+
+    /// Lets `work` have a string as an item of a collection: [kept](Self::keep), if it is long.
+    #[inline]
+    pub fn as_item<R>(&self, string: &[u8], work: impl FnOnce(Item<'_>) -> R) -> R {
+        let kept = Item::Plain(string).is_long().then(|| self.keep(string));
+        work(Item::new(string, kept.as_ref()))
     }
 
     /// A string that is needed for a short time only, such as on its way to a socket.

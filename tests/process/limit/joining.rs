@@ -62,10 +62,18 @@ fn its_copies_wait_whatever_the_values_and_go_on_when_there_is_room() {
 #[test]
 fn a_collection_waits_before_the_item_that_does_not_fit_and_neither_node_copies_one() {
     let _alone = alone();
-    for (command, count) in [("HSET key # V", "HLEN key"), ("RPUSH key V", "LLEN key")] {
+    for (command, count) in [
+        ("HSET key # V", "HLEN key"),
+        ("RPUSH key V", "LLEN key"),
+        ("SADD key #V", "SCARD key"),
+        ("ZADD key # #V", "ZCARD key"),
+        ("XADD key * field V", "XLEN key"),
+    ] {
         let mut cluster = start(1, "noeviction");
         write(&cluster, command, 0..7, LONG_BYTES);
         let peak = |cluster: &Cluster| cluster.client(0).figure("used_memory_rss_peak");
+        // The peak begins anew (proc_pid_clear_refs(5)): writing may have copied what moving does not.
+        std::fs::write(format!("/proc/{}/clear_refs", cluster.pid(0)), "5").expect("a child of this process");
         let before = peak(&cluster);
         join_until_copies_wait(&mut cluster);
         assert_within_the_tenth(&cluster, 1);

@@ -1,8 +1,11 @@
 //! Large writes that take several times their length while they run.
 
+use std::time::Duration;
+
 use korum_tests::harness::alone;
-use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::wait::until;
 
 use super::brim::{assert_within_the_tenth, fill_with_long_values, fill_without_eviction, limit};
 
@@ -10,9 +13,13 @@ use super::brim::{assert_within_the_tenth, fill_with_long_values, fill_without_e
 const VALUE_BYTES: usize = 16 << 20;
 const SCRIPT: &str = "return(redis.call('SET',KEYS[1],ARGV[1]))";
 
-/// Runs commands that stand between `;`, in which `V` is a value of so many bytes. The last reply.
+/// Runs commands that stand between `;`, in which `V` is a value of so many bytes; a number may stand before it.
+/// The last reply.
 pub(super) fn run(client: &mut Connection, commands: &str, bytes: usize) -> Reply {
-    let word = |word: &str| if word == "V" { vec![b'v'; bytes] } else { word.as_bytes().to_vec() };
+    let word = |word: &str| match word.trim_start_matches(char::is_numeric) {
+        "V" => [&word.as_bytes()[..word.len() - 1], &vec![b'v'; bytes]].concat(),
+        _ => word.as_bytes().to_vec(),
+    };
     let commands: Vec<Vec<_>> = commands.split(';').map(|line| line.split(' ').map(word).collect()).collect();
     client.pipeline(&commands).expect("replies").pop().expect("one at least")
 }
@@ -27,6 +34,7 @@ fn room_is_made_for_what_they_copy_where_they_come_in_at_their_primary_and_at_it
         let key = tags.find(|tag| cluster.primary_of(tag) == primary).expect("a tag");
         for commands in [
             format!("SADD {key}set V"),
+            format!("XADD {key}stream * field V"),
             format!("MSET {key}a V {key}b V"),
             format!("MULTI;SET {key}queued V;EXEC"),
             format!("EVAL {SCRIPT} 1 {key}script V"),
@@ -36,6 +44,35 @@ fn room_is_made_for_what_they_copy_where_they_come_in_at_their_primary_and_at_it
             (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
         }
     }
+}
+
+#[test]
+fn a_collection_that_fills_its_nodes_is_renamed_without_any_room() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(3, &["--replication", "2"]);
+    let primary = cluster.primary_of("{t}");
+    let mut client = cluster.client(primary);
+    client.patience(Duration::from_secs(30)).expect("a socket");
+    for number in 0..12 {
+        assert_eq!(run(&mut client, &format!("SADD {{t}}1 {number}V"), VALUE_BYTES).integer(), Some(1));
+    }
+    (0..3).for_each(|node| drop(limit(&cluster, node, "allkeys-lru")));
+    for commands in [
+        "RENAME {t}1 {t}2",
+        "MULTI;RENAMENX {t}2 {t}3;EXEC",
+        "EVAL return(redis.call('RENAME',KEYS[1],KEYS[2])) 2 {t}3 {t}4",
+    ] {
+        assert_eq!(run(&mut client, commands, 0).error(), None, "{commands}");
+        (0..3).for_each(|node| assert_within_the_tenth(&cluster, node));
+    }
+    cluster.kill(primary);
+    let found = until("the copy serves", PATIENCE, || {
+        let lines = [["SCARD", "{t}4"], ["EXISTS", "{t}3"]].map(|line| line.map(Vec::from).to_vec());
+        let replies =
+            cluster.client((primary + 1) % 3).pipeline(&lines).map_err(|error| error.to_string())?;
+        replies.iter().map(Reply::integer).collect::<Option<Vec<_>>>().ok_or_else(|| format!("{replies:?}"))
+    });
+    assert_eq!(found, [12, 0]);
 }
 
 #[test]

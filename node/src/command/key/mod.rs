@@ -82,12 +82,9 @@ fn rename_if(call: &mut Call<'_>, if_missing: bool) {
         if if_missing && call.look(target).is_some() {
             return call.reply.integer(0);
         }
-        if let Some(Err(text)) = call.keyspace.peek(source.key, 0).map(|entry| call.fits(entry.value())) {
+        if let Err(text) = call.carry(source, target, false) {
             return call.reply.error(&text);
         }
-        let taken = call.keyspace.take(source).expect("it was just seen");
-        call.effects.delete(source);
-        call.put_value(target, taken.value, taken.deadline_ms);
         call.notify(Classes::GENERIC, "rename_from", source);
         call.notify(Classes::GENERIC, "rename_to", target);
         if if_missing {
@@ -125,17 +122,11 @@ pub fn copy(call: &mut Call<'_>) {
         if source.key == target.key {
             return Err(SAME.into());
         }
-        call.keyspace.share(source);
-        let copy = call.read(source).map(|entry| (entry.to_value(), entry.deadline_ms()));
-        let copied = match copy {
-            Some((value, deadline)) if replace || call.look(target).is_none() => {
-                call.fits(value.as_ref())?;
-                call.put_value(target, value, deadline);
-                call.notify(Classes::GENERIC, "copy_to", target);
-                true
-            }
-            _ => false,
-        };
+        let copied = call.read(source).is_some() && (replace || call.look(target).is_none());
+        if copied {
+            call.carry(source, target, true)?;
+            call.notify(Classes::GENERIC, "copy_to", target);
+        }
         call.reply.integer(i64::from(copied));
         Ok(())
     });
@@ -155,10 +146,7 @@ pub fn move_(call: &mut Call<'_>) {
         let (source, target) = (call.place(1), call.keyspace.place(&key));
         let is_moved = call.look(source).is_some() && call.look(target).is_none();
         if is_moved {
-            call.keyspace.peek(source.key, 0).map_or(Ok(()), |entry| call.fits(entry.value()))?;
-            let taken = call.keyspace.take(source).expect("it was just seen");
-            call.effects.delete(source);
-            call.put_value(target, taken.value, taken.deadline_ms);
+            call.carry(source, target, false)?;
             call.notify(Classes::GENERIC, "move_from", source);
             call.notify(Classes::GENERIC, "move_to", target);
         }

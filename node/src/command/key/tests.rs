@@ -294,3 +294,29 @@ fn restore_takes_its_options() {
     assert_eq!(bench.words("restore q 0 abc"), "-ERR DUMP payload version or checksum are wrong|");
     assert_eq!(bench.words("dump none"), "$-1|");
 }
+
+#[test]
+fn a_replica_that_is_in_step_is_told_names_in_place_of_values() {
+    let items: String = (0..20_000).map(|number| format!(" {number} i{number}")).collect();
+    let long = "v".repeat(100_000);
+    let makes =
+        ["rpush k", "sadd k", "zadd k", "hset k", "xadd k *"].map(|command| format!("{command}{items}"));
+    for make in makes.into_iter().chain([format!("set k {long}"), format!("setrange k 1 {long}")]) {
+        let mut bench = Bench::new();
+        bench.may_refer = true;
+        for line in [&make, "expire k 100", "set old v"] {
+            bench.words(line);
+        }
+        for (line, answer, effects) in [
+            ("rename k old", "+OK|", 2),
+            ("copy old k", ":1|", 1),
+            ("renamenx k new", ":1|", 2),
+            ("copy new old replace", ":1|", 1),
+            ("move new 1", ":1|", 2),
+            ("ttl old", ":100|", 0),
+        ] {
+            assert_eq!((&bench.words(line)[..], bench.count), (answer, effects), "{make:.9}: {line}");
+            assert!(bench.copied < 100, "{make:.9}: {line} has copied {} bytes", bench.copied);
+        }
+    }
+}

@@ -19,7 +19,9 @@ fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
     let (keyspace, spec) = (&bench.keyspace, resolve(args).unwrap());
     let names = &Names::new(&keyspace.databases, bench.database, false);
     let (reputation, now_ms) = (&Reputation::default(), bench.now_ms);
-    Prospect { spec, args, names, keyspace, reputation, now_ms, is_followed }.time(&source) >= LENGTHY
+    Prospect { spec, args, names, keyspace, reputation, now_ms, is_followed, may_refer: bench.may_refer }
+        .time(&source)
+        >= LENGTHY
 }
 
 /// Of each pair the first is lengthy, and the second is not.
@@ -99,6 +101,8 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
         ],
     );
     assert!(!is_lengthy(&bench, "rename h other", false), "without copies only a name changes");
+    bench.may_refer = true;
+    assert!(!is_lengthy(&bench, "rename h other", true), "nor more for copies that are in step");
     bench.now_ms += 100_000;
     assert_pairs(&bench, &[("hrandfield ending", "hrandfield h")]);
 }
@@ -168,7 +172,7 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
         let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
         let names = &Names::new(&keyspace.databases, 0, false);
         let (spec, reputation) = (resolve(args).unwrap(), &reputation);
-        Prospect { spec, args, names, keyspace, reputation, now_ms: 0, is_followed: true }
+        Prospect { spec, args, names, keyspace, reputation, now_ms: 0, is_followed: true, may_refer: false }
             .time(&Source::none())
             >= LENGTHY
     };

@@ -1,9 +1,10 @@
 //! Members by chance.
 
+use super::reply_members;
 use crate::command::args::positive;
 use crate::command::sample::{Sample, open_one};
-use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE, reply_string};
-use crate::store::{Change, Classes, Collection, Kind, Set, SetChange};
+use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE, reply_item, reply_string};
+use crate::store::{Change, Classes, Collection, Kind, Member, Set, SetChange};
 
 /// `SRANDMEMBER key [count]`
 pub fn srandmember(call: &mut Call<'_>) {
@@ -32,10 +33,7 @@ pub fn spop(call: &mut Call<'_>) {
 
 fn pop_one(call: &mut Call<'_>) -> Result<(), Stop> {
     let popped = choose(call, Sample::Distinct(1))?;
-    match popped.first() {
-        Some(member) => call.reply.bulk(member),
-        None => call.reply.null(),
-    }
+    reply_item(&mut call.reply, popped.first().map(Member::item));
     remove(call, &popped);
     Ok(())
 }
@@ -46,35 +44,36 @@ fn pop_several(call: &mut Call<'_>, count: usize) -> Result<(), Stop> {
     // All of them: one effect instead of one for each.
     if let Some(set) = set.filter(|set| set.len() <= count) {
         reply.set(set.len());
-        set.iter().for_each(|member| reply_string(reply, member));
+        reply_members(reply, set);
         call.delete(place);
         call.notify_removal(Classes::SET, "spop", place);
         return Ok(());
     }
     let popped = choose(call, Sample::Distinct(count))?;
     call.reply.set(popped.len());
-    popped.iter().for_each(|member| call.reply.bulk(member));
+    popped.iter().for_each(|member| reply_item(&mut call.reply, member.item()));
     remove(call, &popped);
     Ok(())
 }
 
 /// Members of the set at argument 1.
-fn choose(call: &mut Call<'_>, sample: Sample) -> Result<Vec<Vec<u8>>, Stop> {
+fn choose(call: &mut Call<'_>, sample: Sample) -> Result<Vec<Member>, Stop> {
     let place = call.place(1);
     let entry = call.looks.read(call.keyspace, place, call.now_ms, call.effects);
     let Some(set) = entry.map(|entry| Set::of(entry.value()).ok_or(WRONG_TYPE)).transpose()? else {
         return Ok(Vec::new());
     };
-    let members = sample.indexes(set.len(), call.random).filter_map(|index| set.nth(index));
-    Ok(members.map(|member| member.bytes().into_owned()).collect())
+    Ok(sample.indexes(set.len(), call.random).filter_map(|index| set.member_at(index)).collect())
 }
 
 /// Replicas are told which members went, not that some did.
-fn remove(call: &mut Call<'_>, members: &[Vec<u8>]) {
+fn remove(call: &mut Call<'_>, members: &[Member]) {
     let place = call.place(1);
     if !members.is_empty() {
         call.edit(place, Kind::Set, |set| {
-            members.iter().for_each(|member| set.change(Change::Set(SetChange::Remove { member })));
+            for member in members.iter().map(Member::item) {
+                set.change(Change::Set(SetChange::Remove { member }));
+            }
         });
         call.notify_removal(Classes::SET, "spop", place);
     }

@@ -97,7 +97,7 @@ fn add(call: &mut Call<'_>, mut options: Options) -> Result<(), Stop> {
             let old = set.view::<SortedSet>().score(member);
             last = options.score(old.map(Score::get), given)?;
             let Some(score) = last.and_then(Score::new).filter(|score| old != Some(*score)) else { continue };
-            set.change(Change::SortedSet(SortedSetChange::Put { member, score }));
+            set.change(Change::SortedSet(SortedSetChange::Put { member: member.into(), score }));
             added += i64::from(old.is_none());
             changed += 1;
         }

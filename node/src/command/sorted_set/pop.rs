@@ -9,9 +9,9 @@ use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 use super::range::{owned, remove};
 use super::reply_score;
 use crate::command::args::{integer, is, positive};
-use crate::command::{Call, SYNTAX_ERROR, Stop, blocking};
+use crate::command::{Call, SYNTAX_ERROR, Stop, blocking, reply_item};
 use crate::store::keyspace::Place;
-use crate::store::{Score, SortedSet};
+use crate::store::{Member, Score, SortedSet};
 
 /// Which members are taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,7 +23,7 @@ pub enum End {
 }
 
 /// Members that were taken, with their scores.
-pub type Popped = Vec<(Box<[u8]>, Score)>;
+pub type Popped = Vec<(Member, Score)>;
 
 /// The first of these arguments that names a sorted set; none of those before it is a key of another type.
 ///
@@ -45,11 +45,11 @@ pub fn first_that_is_there(call: &mut Call<'_>, keys: Range<usize>) -> Result<Op
 pub fn pop(call: &mut Call<'_>, place: Place<'_>, end: End, count: usize) -> Result<Popped, Stop> {
     let Some(set) = call.read_collection::<SortedSet>(place)? else { return Ok(Vec::new()) };
     let popped: Popped = match end {
-        End::Lowest => set.upwards(0).take(count).map(owned).collect(),
-        End::Highest => set.downwards(set.len() - 1).take(count).map(owned).collect(),
+        End::Lowest => set.upwards(0).take(count).map(owned(set)).collect(),
+        End::Highest => set.downwards(set.len() - 1).take(count).map(owned(set)).collect(),
     };
     let event = if end == End::Lowest { "zpopmin" } else { "zpopmax" };
-    remove(call, place, popped.iter().map(|(member, _)| &member[..]), event)?;
+    remove(call, place, &popped, event)?;
     Ok(popped)
 }
 
@@ -59,7 +59,7 @@ pub fn reply_popped(reply: &mut ReplyWriter<'_>, popped: &Popped, in_pairs: bool
         if in_pairs {
             reply.array(2);
         }
-        reply.bulk(member);
+        reply_item(reply, member.item());
         reply_score(reply, *score);
     }
 }

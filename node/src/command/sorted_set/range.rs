@@ -11,7 +11,8 @@ use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::keyspace::Place;
 use crate::store::{
-    Change, Classes, Collection, Score, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef, collection,
+    Change, Classes, Collection, Member, Score, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef,
+    collection,
 };
 
 /// What a command of this kind fixes; `None` where its options say it.
@@ -238,27 +239,27 @@ fn remove_range(call: &mut Call<'_>, by: By, event: &'static str) {
         let bounds = Bounds::parse(by, call.arg(2), call.arg(3))?;
         let place = call.place(1);
         let set = call.read_collection::<SortedSet>(place)?;
-        let removed = set.map(|set| walk(set, bounds.ranks(set, false), false).map(owned).collect());
+        let removed = set.map(|set| walk(set, bounds.ranks(set, false), false).map(owned(set)).collect());
         let removed: Vec<_> = removed.unwrap_or_default();
-        remove(call, place, removed.iter().map(|(member, _)| &member[..]), event)?;
+        remove(call, place, &removed, event)?;
         call.reply.integer(removed.len() as i64);
         Ok(())
     });
 }
 
-/// A copy of a member, with its score.
-pub(super) fn owned((member, score): (&[u8], Score)) -> (Box<[u8]>, Score) {
-    (member.into(), score)
+/// What makes a member of this set, with its score, outlast its removal.
+pub(super) fn owned(set: SortedSetRef<'_>) -> impl Fn((&[u8], Score)) -> (Member, Score) {
+    move |(member, score)| (set.to_member(member), score)
 }
 
 /// Removes members, each of which is there and named once.
-pub(super) fn remove<'m>(
+pub(super) fn remove(
     call: &mut Call<'_>,
     place: Place<'_>,
-    members: impl ExactSizeIterator<Item = &'m [u8]>,
+    members: &[(Member, Score)],
     event: &'static str,
 ) -> Result<(), Stop> {
-    if members.len() == 0 {
+    if members.is_empty() {
         return Ok(());
     }
     // All of them: one effect instead of one for each.
@@ -266,7 +267,9 @@ pub(super) fn remove<'m>(
         call.delete(place);
     } else {
         call.edit(place, collection::Kind::SortedSet, |set| {
-            members.for_each(|member| set.change(Change::SortedSet(SortedSetChange::Remove { member })));
+            for (member, _) in members {
+                set.change(Change::SortedSet(SortedSetChange::Remove { member: member.item() }));
+            }
         });
     }
     call.notify_removal(Classes::SORTED_SET, event, place);

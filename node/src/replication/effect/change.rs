@@ -44,7 +44,7 @@ const LIST_INSERT: u8 = 6;
 const LIST_REMOVE_FROM_FRONT: u8 = 7;
 const LIST_REMOVE_FROM_BACK: u8 = 8;
 
-/// Appends a change. What it brings to its collection, and may be long, is left to `put_item`.
+/// Appends a change. What it brings to its collection, or the member that it is about, may be long and is left to `put_item`.
 pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl FnMut(&mut BytesMut, &[u8])) {
     out.put_u8(change.kind() as u8);
     match *change {
@@ -66,20 +66,20 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl Fn
         Change::Stream(change) => stream::put(out, &change, put_item),
         Change::Set(SetChange::Add { member }) => {
             out.put_u8(SET_ADD);
-            put_item(out, member);
+            put_item(out, &member);
         }
         Change::Set(SetChange::Remove { member }) => {
             out.put_u8(SET_REMOVE);
-            put_bytes(out, member);
+            put_item(out, &member);
         }
         Change::SortedSet(SortedSetChange::Put { member, score }) => {
             out.put_u8(SORTED_SET_PUT);
-            put_item(out, member);
+            put_item(out, &member);
             out.put_slice(&score.to_bytes());
         }
         Change::SortedSet(SortedSetChange::Remove { member }) => {
             out.put_u8(SORTED_SET_REMOVE);
-            put_bytes(out, member);
+            put_item(out, &member);
         }
     }
 }
@@ -163,7 +163,7 @@ fn take_list<'a>(what: u8, input: &mut &'a [u8]) -> Result<ListChange<'a>, Effec
 }
 
 fn take_set<'a>(what: u8, input: &mut &'a [u8]) -> Result<SetChange<'a>, EffectError> {
-    let member = take_bytes(input)?;
+    let member = take_bytes(input)?.into();
     match what {
         SET_ADD => Ok(SetChange::Add { member }),
         SET_REMOVE => Ok(SetChange::Remove { member }),
@@ -172,7 +172,7 @@ fn take_set<'a>(what: u8, input: &mut &'a [u8]) -> Result<SetChange<'a>, EffectE
 }
 
 fn take_sorted_set<'a>(what: u8, input: &mut &'a [u8]) -> Result<SortedSetChange<'a>, EffectError> {
-    let member = take_bytes(input)?;
+    let member = take_bytes(input)?.into();
     match what {
         SORTED_SET_PUT => {
             let (score, rest) = input.split_first_chunk::<8>().ok_or(EffectError::Truncated)?;

@@ -34,6 +34,8 @@ pub struct Effects {
     garbage: Garbage,
     /// The command is lengthy, so applying them may be.
     pub are_lengthy: bool,
+    /// All who get them understand an [`Effect::Carried`].
+    pub may_refer: bool,
     /// What is told to those who listen to events of keys.
     pub notices: Notices,
 }
@@ -62,6 +64,7 @@ impl Effects {
     pub fn begin(&mut self, recording: bool, is_tracked: bool) {
         self.clear();
         (self.recording, self.read_only, self.are_lengthy) = (recording, false, false);
+        self.may_refer = false;
         self.notices.track(is_tracked);
     }
 
@@ -187,11 +190,7 @@ impl Effects {
 
     /// The same, where its strings may be parts of `source`.
     pub fn change_from(&mut self, place: Place<'_>, change: Change<'_>, source: &Source) {
-        let hold = |string: &[u8]| match change.long_item() {
-            Some(item) => Some(item.to_bytes()),
-            None => source.kept(string),
-        };
-        self.push_held(place, |out| Effect::encode_change(place.key, &change, hold, out));
+        self.push_held(place, |out| Effect::encode_change(place.key, &change, source, out));
     }
 
     /// The key has this deadline now.

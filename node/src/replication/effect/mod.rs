@@ -2,18 +2,20 @@
 //!
 //! For: encoding, decoding and collecting them. An effect is about one key (or all), with the outcome in
 //! full and deadlines in absolute time, so that applying it needs no clock and no chance.
+//! Only [`Effect::Carried`] names a second key.
 //! Not here: who gets them and when (`primary`), applying them (`store::Keyspace::apply`).
 //!
 //! ```text
 //! effect   = 1 key value | 2 key value deadline | 3 key | 4 key deadline | 5 key | 6 key bytes
 //!          | 7 key offset bytes | 8 | 9 key state | 10 key state deadline | 11 key change
 //!          | 12 key node booth number | 13 room | 14 key | 15 key deadline
-//!          | 16 room from until
+//!          | 16 room from until | 17 key other | 18 key other
 //!            set           set until               delete  deadline         persist append
 //!            overwrite            clear  a collection, the same until       a change inside one
 //!            a command that waited was served        clear one database
 //!                                                    has come in parts, the same until
 //!                                        clear a part of one database, in hash order
+//!                                 moved, copied from another key
 //! key, bytes = varint length, bytes      deadline, offset = varint
 //! value    = 1 zigzag varint | 2 bytes | 3 bytes                        integer, string, raw string
 //! state, change: see `state`, `change`
@@ -25,7 +27,7 @@ use korum_protocol::rope::Rope;
 
 use crate::store::position::{HashPosition, HashRange};
 use crate::store::served::Token;
-use crate::store::{Change, ValueRef};
+use crate::store::{Change, Item, Source, ValueRef};
 use codec::{
     put_bytes, put_key, put_value, put_varint, take_byte, take_bytes, take_length, take_value, take_varint,
 };
@@ -57,6 +59,11 @@ const CLEAR_ROOM: u8 = 13;
 const PARTED: u8 = 14;
 const PARTED_UNTIL: u8 = 15;
 const CLEAR_PART: u8 = 16;
+const MOVED: u8 = 17;
+const COPIED: u8 = 18;
+
+/// The first version of the peer protocol that knows [`Effect::Carried`].
+pub(super) const CARRIED_SINCE: u8 = 16;
 
 /// What happened to one key, or to all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,6 +93,15 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// Its deadline, Unix ms; `None` if it has none.
         deadline_ms: Option<u64>,
+    },
+    /// The key now has value and deadline of another one. Only for copies that have all keys of the partition.
+    Carried {
+        /// The key.
+        key: &'a [u8],
+        /// The other one.
+        from: &'a [u8],
+        /// That stays. If not, its [`Effect::Delete`] follows, so that backlogs have its place.
+        stays: bool,
     },
     /// Something happened inside the collection of a key, which is created by it, or ends with its last item.
     Change {
@@ -197,6 +213,10 @@ impl<'a> Effect<'a> {
                 put_key(out, if deadline_ms.is_some() { PARTED_UNTIL } else { PARTED }, key);
                 put_deadline(out, deadline_ms);
             }
+            Self::Carried { key, from, stays } => {
+                put_key(out, if stays { COPIED } else { MOVED }, key);
+                put_bytes(out, from);
+            }
             Self::Change { key, change } => {
                 put_key(out, CHANGE, key);
                 change::put(out, &change, put_bytes);
@@ -252,8 +272,12 @@ impl<'a> Effect<'a> {
         out.push(string);
     }
 
-    /// Appends a `Change`; what `hold` gives for a string of it is held on to instead of that being copied.
-    fn encode_change(key: &[u8], change: &Change<'_>, hold: impl Fn(&[u8]) -> Option<Bytes>, out: &mut Rope) {
+    /// Appends a `Change`. An item that is held is not copied, nor is what `source` keeps.
+    pub fn encode_change(key: &[u8], change: &Change<'_>, source: &Source, out: &mut Rope) {
+        let hold = |string: &[u8]| match change.long_item().or(change.removed_member()) {
+            Some(Item::Held(held)) => Some(held.clone()),
+            Some(Item::Plain(_)) | None => source.kept(string),
+        };
         let (start, mut held) = (out.copied().len(), Vec::new());
         put_key(out.copied_mut(), CHANGE, key);
         change::put(out.copied_mut(), change, |out, string| match hold(string) {
@@ -294,7 +318,7 @@ impl<'a> Effect<'a> {
             let until = HashPosition::new(take_varint(input)?);
             return Ok(Self::ClearPart { room, range: HashRange { from, until } });
         }
-        if !(SET..=PARTED_UNTIL).contains(&kind) {
+        if !(SET..=COPIED).contains(&kind) {
             return Err(EffectError::UnknownEffect(kind));
         }
         let key = take_bytes(input)?;
@@ -315,6 +339,7 @@ impl<'a> Effect<'a> {
             }
             PARTED => Self::Parted { key, deadline_ms: None },
             PARTED_UNTIL => Self::Parted { key, deadline_ms: Some(take_varint(input)?) },
+            MOVED | COPIED => Self::Carried { key, from: take_bytes(input)?, stays: kind == COPIED },
             CHANGE => Self::Change { key, change: change::take(input)? },
             SERVED => {
                 let (node, booth) = (take_varint(input)?, take_varint(input)?);
@@ -334,6 +359,7 @@ impl<'a> Effect<'a> {
             Self::Set { key, .. }
             | Self::Collection { key, .. }
             | Self::Parted { key, .. }
+            | Self::Carried { key, .. }
             | Self::Change { key, .. }
             | Self::Delete { key }
             | Self::Deadline { key, .. }
@@ -393,16 +419,24 @@ pub(super) mod tests {
             list(ListChange::RemoveEqual { item: bytes, limit: index, from_back: false }),
             list(ListChange::RemoveEqual { item: bytes, limit: index, from_back: true }),
             Effect::Served { key, token: Token { node: number as u64, booth: 1, number: index as u64 } },
-            Effect::Change { key, change: Change::Set(SetChange::Add { member: bytes }) },
-            Effect::Change { key, change: Change::Set(SetChange::Remove { member: bytes }) },
-            Effect::Change { key, change: Change::SortedSet(SortedSetChange::Put { member: bytes, score }) },
-            Effect::Change { key, change: Change::SortedSet(SortedSetChange::Remove { member: bytes }) },
+            Effect::Change { key, change: Change::Set(SetChange::Add { member: bytes.into() }) },
+            Effect::Change { key, change: Change::Set(SetChange::Remove { member: bytes.into() }) },
+            Effect::Change {
+                key,
+                change: Change::SortedSet(SortedSetChange::Put { member: bytes.into(), score }),
+            },
+            Effect::Change {
+                key,
+                change: Change::SortedSet(SortedSetChange::Remove { member: bytes.into() }),
+            },
             Effect::Clear,
             Effect::ClearRoom { room: number as u8 },
             Effect::ClearPart {
                 room: number as u8,
                 range: HashRange { from: HashPosition::START, until: HashPosition::new(index as u64) },
             },
+            Effect::Carried { key, from: bytes, stays: false },
+            Effect::Carried { key, from: bytes, stays: true },
         ]
     }
 

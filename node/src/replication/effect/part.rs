@@ -1,35 +1,71 @@
 //! A part of a large collection, as bytes.
 //!
-//! For: the next items of a collection, as the state of a collection of only these.
+//! For: the next items of a collection, as the state of a collection of only these. Long ones are held on to, not copied.
 //! Not here: how far it was read, and what happens to it meanwhile (`store::parts`).
-//!
-//! A long item of a hash or a list ends its part. It stands empty there and follows as a change, which neither node copies.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BufMut;
 use korum_protocol::rope::Rope;
 
-use super::codec::{put_bytes, put_key, put_varint};
+use super::COLLECTION;
+use super::codec::{put_key, put_varint};
 use super::state::put_deadlines;
-use super::{COLLECTION, Effect};
 use crate::store::parts::Prefix;
-use crate::store::{Change, HashChange, Item, Kind, ListChange, ValueRef};
+use crate::store::{Item, Kind, ValueRef};
 
 /// Items, and their number.
 #[derive(Default)]
 struct Items {
-    bytes: BytesMut,
+    bytes: Rope,
     count: usize,
 }
 
 impl Items {
-    fn put(&mut self, item: &[u8]) {
-        put_bytes(&mut self.bytes, item);
+    fn put<'i>(&mut self, item: impl Into<Item<'i>>) {
+        self.put_joined(&[], item.into());
+    }
+
+    /// One item of two strings.
+    fn put_joined(&mut self, head: &[u8], tail: Item<'_>) {
+        put_varint(self.bytes.copied_mut(), (head.len() + tail.len()) as u64);
+        self.bytes.extend_from_slice(head);
+        match tail {
+            Item::Plain(bytes) => self.bytes.extend_from_slice(bytes),
+            Item::Held(bytes) => self.bytes.push(bytes.clone()),
+        }
         self.count += 1;
+    }
+
+    /// Has `put` write some of `all`, until `budget_bytes` are taken and at least one; how many.
+    fn fill<T>(
+        &mut self,
+        all: impl Iterator<Item = T>,
+        budget_bytes: usize,
+        mut put: impl FnMut(&mut Self, T),
+    ) -> usize {
+        let mut count = 0;
+        for one in all {
+            put(self, one);
+            count += 1;
+            if self.bytes.len() >= budget_bytes {
+                break;
+            }
+        }
+        count
+    }
+
+    /// Appends them as the state of a collection; nothing if there is none.
+    fn write(&self, key: &[u8], kind: Kind, out: &mut Rope) {
+        if self.count > 0 {
+            put_key(out.copied_mut(), COLLECTION, key);
+            out.copied_mut().put_u8(kind as u8);
+            put_varint(out.copied_mut(), self.count as u64);
+            out.append(&self.bytes);
+        }
     }
 }
 
-/// Appends effects that hold the items behind `sent`, until they take `budget_bytes` and at least one; nothing if
-/// there is none. Returns what was sent then, and whether that is all.
+/// Appends an effect that holds the items behind `sent`, until they take `budget_bytes` and at least one; nothing if
+/// there is none. Returns what was sent then, and whether that is all. A hash, a set or a sorted set has to be a table.
 pub fn put_part(
     out: &mut Rope,
     key: &[u8],
@@ -37,86 +73,46 @@ pub fn put_part(
     sent: Prefix,
     budget_bytes: usize,
 ) -> (Prefix, bool) {
-    let (mut items, mut changes) = (Items::default(), Vec::new());
+    let mut items = Items::default();
     let start = if let Prefix::Items(start) = sent { start } else { 0 };
-    let mut next = start;
-    let (kind, len) = match value {
+    let (kind, count, len) = match value {
         ValueRef::String(_) => return (sent, true),
         ValueRef::Hash(hash) => {
-            let mut deadlines = Vec::new();
-            while let Some((field, value, deadline_ms)) = hash.whole(next) {
+            let (fields, mut deadlines) = ((start..).map_while(|index| hash.whole(index)), Vec::new());
+            let count = items.fill(fields, budget_bytes, |items, (field, value, deadline_ms)| {
                 items.put(field);
-                items.put(if value.is_long() { b"" } else { value.bytes() });
+                items.put(value);
                 deadlines.push(deadline_ms);
-                if value.is_long() {
-                    changes.push(Change::Hash(HashChange::Set { field, value }));
-                    changes.extend(
-                        deadline_ms.map(|_| Change::Hash(HashChange::Deadline { field, deadline_ms })),
-                    );
-                }
-                next += 1;
-                if value.is_long() || items.bytes.len() >= budget_bytes {
-                    break;
-                }
-            }
+            });
             if deadlines.iter().any(Option::is_some) {
                 items.put(&put_deadlines(deadlines.into_iter()));
             }
-            (Kind::Hash, hash.total())
+            (Kind::Hash, count, hash.total())
         }
         ValueRef::List(list) => {
-            for item in list.items_from(start) {
-                items.put(if item.is_long() { b"" } else { item.bytes() });
-                if item.is_long() {
-                    changes.push(Change::List(ListChange::Set { index: next, item }));
-                }
-                next += 1;
-                if item.is_long() || items.bytes.len() >= budget_bytes {
-                    break;
-                }
-            }
-            (Kind::List, list.len())
+            (Kind::List, items.fill(list.items_from(start), budget_bytes, Items::put), list.len())
         }
         ValueRef::Set(set) => {
-            while let Some(member) = set.nth(next) {
-                items.put(&member.bytes());
-                next += 1;
-                if items.bytes.len() >= budget_bytes {
-                    break;
-                }
-            }
-            (Kind::Set, set.len())
+            let members = (start..).map_while(|index| set.table_item(index));
+            (Kind::Set, items.fill(members, budget_bytes, Items::put), set.len())
         }
         ValueRef::SortedSet(set) => {
-            while let Some((member, score)) = set.nth(next) {
+            let members = (start..).map_while(|index| set.table_item(index));
+            let count = items.fill(members, budget_bytes, |items, (member, score)| {
                 items.put(member);
                 items.put(&score.to_bytes());
-                next += 1;
-                if items.bytes.len() >= budget_bytes {
-                    break;
-                }
-            }
-            (Kind::SortedSet, set.len())
+            });
+            (Kind::SortedSet, count, set.len())
         }
         ValueRef::Stream(stream) => {
             let after = if let Prefix::Blocks(after) = sent { after } else { None };
-            let (last, is_last) = stream.parts_behind(after, budget_bytes, |part| items.put(part));
-            put(out.copied_mut(), key, Kind::Stream, &items);
+            let (last, is_last) =
+                stream.parts_behind(after, budget_bytes, |head, tail| items.put_joined(head, tail));
+            items.write(key, Kind::Stream, out);
             return (Prefix::Blocks(last), is_last);
         }
     };
-    if items.count > 0 {
-        put(out.copied_mut(), key, kind, &items);
-    }
-    for change in changes {
-        Effect::encode_change(key, &change, |_| change.long_item().map(Item::to_bytes), out);
-    }
-    (Prefix::Items(next), next >= len)
-}
-
-fn put(out: &mut BytesMut, key: &[u8], kind: Kind, items: &Items) {
-    put_key(out, COLLECTION, key);
-    out.put_u8(kind as u8);
-    put_varint(out, items.count as u64);
-    out.put_slice(&items.bytes);
+    debug_assert!(count > 0 || start >= len, "what is packed has no parts");
+    items.write(key, kind, out);
+    (Prefix::Items(start + count), start + count >= len)
 }

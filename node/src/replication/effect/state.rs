@@ -19,7 +19,10 @@ use bytes::{BufMut, BytesMut};
 
 use super::EffectError;
 use super::codec::{put_bytes, put_varint, take_byte, take_bytes, take_length, take_varint};
-use crate::store::{Hash, HashChange, Kind, ListChange, Score, Set, SortedSet, Stream, Value, ValueRef};
+use crate::store::{
+    Hash, HashChange, Item, Kind, ListChange, Score, Set, SetChange, SortedSet, SortedSetChange, Source,
+    Stream, Value, ValueRef,
+};
 
 /// A collection's state, still as bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +54,11 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
         }
         ValueRef::Stream(stream) => {
             head(out, Kind::Stream, 0, stream.parts_len());
-            stream.parts(|part| put_bytes(out, part));
+            stream.parts(|head, tail| {
+                put_varint(out, (head.len() + tail.len()) as u64);
+                out.put_slice(head);
+                out.put_slice(&tail);
+            });
         }
         ValueRef::Set(set) => {
             head(out, Kind::Set, set.form(), set.len());
@@ -112,8 +119,7 @@ impl<'a> State<'a> {
                 fields > 0 && deadlines.all(|found| found.is_some_and(|all| all.len() == fields))
             }
             Kind::List => self.count > 0,
-            // What may be wrong with it shows when it is built.
-            Kind::Stream => Stream::from_parts(self.items()).is_some(),
+            Kind::Stream => Stream::are_parts(self.items()),
             Kind::Set => self.count > 0,
             Kind::SortedSet => {
                 let mut scores = self.items().skip(1).step_by(2);
@@ -130,15 +136,27 @@ impl<'a> State<'a> {
         std::iter::from_fn(move || take_bytes(&mut rest).ok())
     }
 
+    /// The long items that a collection keeps as they are.
+    pub fn long_items(&self) -> impl Iterator<Item = &'a [u8]> {
+        let kind = self.kind;
+        let is_kept = move |index: usize, item: &[u8]| match kind {
+            Kind::Hash => index % 2 == 1,
+            Kind::Stream => Stream::is_block(item),
+            Kind::List | Kind::Set | Kind::SortedSet => true,
+        };
+        let long = self.items().enumerate().filter(|(_, item)| Item::Plain(item).is_long());
+        long.filter_map(move |(index, item)| is_kept(index, item).then_some(item))
+    }
+
     /// What kind of collection it is.
     #[must_use]
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// The collection.
+    /// The collection. Long items that `source` allows to keep are not copied.
     #[must_use]
-    pub fn to_value(&self) -> Value {
+    pub fn to_value(&self, source: &Source) -> Value {
         let mut value = match self.kind {
             Kind::Hash => Value::Hash(Box::new(Hash::in_form(self.form))),
             Kind::Set => Value::Set(Box::new(Set::in_form(self.form))),
@@ -146,20 +164,20 @@ impl<'a> State<'a> {
             Kind::List | Kind::Stream => self.kind.empty(),
         };
         // A stream that is none stays empty.
-        let _ = self.append_to(&mut value);
+        let _ = self.append_to(&mut value, source);
         value
     }
 
     /// Adds its items behind those of a collection of the same kind; whether they fit there.
     #[must_use]
-    pub fn append_to(&self, value: &mut Value) -> bool {
+    pub fn append_to(&self, value: &mut Value, source: &Source) -> bool {
         let mut items = self.items();
         match (self.kind, value) {
             (Kind::Hash, Value::Hash(hash)) => {
                 let mut fields = Vec::new();
                 for _ in 0..self.count / 2 {
                     let Some((field, value)) = items.next().zip(items.next()) else { break };
-                    hash.apply(&HashChange::Set { field, value: value.into() });
+                    source.as_item(value, |value| hash.apply(&HashChange::Set { field, value }));
                     fields.push(field);
                 }
                 let deadlines = items.next().and_then(take_deadlines).unwrap_or_default();
@@ -169,17 +187,19 @@ impl<'a> State<'a> {
                 true
             }
             (Kind::List, Value::List(list)) => {
-                items.for_each(|item| list.apply(&ListChange::PushBack { item: item.into() }));
+                items
+                    .for_each(|item| source.as_item(item, |item| list.apply(&ListChange::PushBack { item })));
                 true
             }
-            (Kind::Stream, Value::Stream(stream)) => stream.append_parts(items),
+            (Kind::Stream, Value::Stream(stream)) => stream.append_parts(items, source),
             (Kind::Set, Value::Set(set)) => {
-                items.for_each(|member| set.add(member));
+                items.for_each(|item| source.as_item(item, |member| set.apply(&SetChange::Add { member })));
                 true
             }
             (Kind::SortedSet, Value::SortedSet(set)) => {
                 while let Some((member, score)) = items.next().zip(items.next()) {
-                    set.put(member, Score::from_bytes(score).unwrap_or_default());
+                    let score = Score::from_bytes(score).unwrap_or_default();
+                    source.as_item(member, |member| set.apply(&SortedSetChange::Put { member, score }));
                 }
                 true
             }
@@ -200,8 +220,8 @@ fn take_deadlines(mut part: &[u8]) -> Option<Vec<Option<u64>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::List;
     use crate::store::xstream::{Fields, StreamChange, StreamId};
-    use crate::store::{List, SetChange, SortedSetChange};
     use proptest::prelude::*;
 
     fn read_back(value: &Value) -> Value {
@@ -216,7 +236,7 @@ mod tests {
         let mut again = BytesMut::new();
         state.put(&mut again);
         assert_eq!(again, out);
-        state.to_value()
+        state.to_value(&Source::none())
     }
 
     proptest! {
@@ -282,7 +302,7 @@ mod tests {
             for kind in Kind::ALL {
                 let input = [&[kind as u8][..], &bytes].concat();
                 if let Ok(state) = State::take(&mut &input[..]) {
-                    let _ = state.to_value();
+                    let _ = state.to_value(&Source::none());
                 }
             }
         }
@@ -304,7 +324,7 @@ mod tests {
     fn what_has_shrunk_keeps_the_order_of_its_form() {
         let mut set = Set::default();
         ["3", "two"].iter().for_each(|member| set.add(member.as_bytes()));
-        set.apply(&SetChange::Remove { member: b"two" });
+        set.apply(&SetChange::Remove { member: b"two".into() });
         assert_stay_equal(Value::Set(Box::new(set)), |value| {
             let Value::Set(set) = value else { unreachable!() };
             set.add(b"1");
@@ -317,9 +337,9 @@ mod tests {
             sorted.put(member, Score::default());
         }
         for member in names[..590].iter().map(String::as_bytes) {
-            set.apply(&SetChange::Remove { member });
+            set.apply(&SetChange::Remove { member: member.into() });
             hash.apply(&HashChange::Delete { field: member });
-            sorted.apply(&SortedSetChange::Remove { member });
+            sorted.apply(&SortedSetChange::Remove { member: member.into() });
         }
         let values =
             [Value::Set(Box::new(set)), Value::Hash(Box::new(hash)), Value::SortedSet(Box::new(sorted))];
@@ -327,9 +347,9 @@ mod tests {
             assert_stay_equal(value, |value| {
                 let member = names[592].as_bytes();
                 match value {
-                    Value::Set(set) => set.apply(&SetChange::Remove { member }),
+                    Value::Set(set) => set.apply(&SetChange::Remove { member: member.into() }),
                     Value::Hash(hash) => hash.apply(&HashChange::Delete { field: member }),
-                    Value::SortedSet(set) => set.apply(&SortedSetChange::Remove { member }),
+                    Value::SortedSet(set) => set.apply(&SortedSetChange::Remove { member: member.into() }),
                     _ => unreachable!(),
                 }
             });

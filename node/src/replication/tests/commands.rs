@@ -45,6 +45,16 @@ impl Sim {
                     keyspace.apply(&effect, &Source::none(), &mut Garbage::default());
                     effects.set(keyspace.place(&guest), value, None);
                 }
+                2 if primary.may_refer() => {
+                    let other = name(KEYS + self.next_value % GUESTS);
+                    let stays = other == guest || !keyspace.contains(&other);
+                    let effect =
+                        Effect::Carried { key: &guest, from: if stays { &word } else { &other }, stays };
+                    effects.push(keyspace.apply(&effect, &Source::none(), &mut Garbage::default()), &effect);
+                    if !stays {
+                        effects.delete(keyspace.place(&other));
+                    }
+                }
                 _ => {}
             }
             if self.random.random_range(0..3) == 0 {
@@ -52,7 +62,7 @@ impl Sim {
                     (self.random.random_range(0..QUEUES), self.random.random_range(0..CLIENTS));
                 let (key, member, token) = service(queue, client, self.next_value);
                 let position = keyspace.hash_position(&key);
-                let change = Change::Set(SetChange::Add { member: member.as_bytes() });
+                let change = Change::Set(SetChange::Add { member: member.as_str().into() });
                 for effect in [Effect::Change { key: &key, change }, Effect::Served { key: &key, token }] {
                     keyspace.apply(&effect, &Source::none(), &mut Garbage::default());
                     effects.push(Some(position), &effect);

@@ -11,7 +11,6 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use korum_protocol::id::NodeId;
@@ -39,10 +38,6 @@ struct Peer {
     link: Arc<Link>,
     /// What is still to go there, bytes; 0 if there is room.
     short: AtomicU64,
-    /// Its last word was that it is far above its limit.
-    is_pressing: AtomicBool,
-    /// Since when it says so; a [`Tick`].
-    since: AtomicU64,
     work: Mutex<Work>,
 }
 
@@ -63,13 +58,13 @@ impl Peers {
 
     /// With an acknowledgement comes whether there is room.
     pub fn heard(&self, link: &Arc<Link>, acknowledged: Acknowledged, shortage: Option<Shortage>, now: Tick) {
-        link.note_shortage(shortage.map(|it| it.degree));
+        link.note_shortage(shortage.map(|it| it.degree), now);
         if !self.is_any_short() && shortage.is_none() {
             return;
         }
         let known = self.short.load().iter().find(|peer| Arc::ptr_eq(&peer.link, link)).cloned();
         match (known, shortage) {
-            (Some(peer), Some(_)) => peer.heard(acknowledged, shortage, now),
+            (Some(peer), Some(_)) => peer.heard(acknowledged, shortage),
             (None, None) => {}
             (Some(_), None) | (None, Some(_)) => {
                 let mut by_node = self.lock();
@@ -77,7 +72,7 @@ impl Peers {
                 if !Arc::ptr_eq(&peer.link, link) {
                     *peer = Arc::new(Peer::new(link));
                 }
-                peer.heard(acknowledged, shortage, now);
+                peer.heard(acknowledged, shortage);
                 self.count(&by_node);
             }
         }
@@ -103,19 +98,6 @@ impl Peers {
         Room::Enough
     }
 
-    /// Whether the node at the end of this link has room for a copy that it does not have yet. While it is far above its
-    /// limit, keys have a while to go; after that there is room until it is full.
-    pub fn room_for_copy(&self, link: &Arc<Link>, now: Tick) -> Room {
-        match self.short.load().iter().find(|peer| Arc::ptr_eq(&peer.link, link) && peer.is_pressing()) {
-            // Chunks would take the room that is made for it.
-            None if link.is_paused(now) => Room::Later,
-            None => Room::Enough,
-            Some(peer) if peer.pressing_for(now) <= PATIENCE => Room::Later,
-            Some(_) if link.is_short(Degree::Full) => Room::None(OUT_OF_MEMORY_THERE),
-            Some(_) => Room::Enough,
-        }
-    }
-
     /// Makes room on all that have too little, for a bounded time.
     pub(super) fn make_room(&self, node: &Node, policy: Policy) -> Pace {
         let step = |peer: &Arc<Peer>| {
@@ -138,6 +120,22 @@ impl Peers {
     }
 }
 
+/// Whether the node at the end of this link has room for a copy that it does not have yet. While it is far above its
+/// limit, keys have a while to go; after that there is room until it is full.
+#[must_use]
+pub fn room_for_copy(link: &Link, now: Tick) -> Room {
+    if !link.is_short(Degree::Pressing) {
+        // Chunks would take the room that is made for it.
+        if link.is_paused(now) { Room::Later } else { Room::Enough }
+    } else if link.pressing_for(now) <= PATIENCE {
+        Room::Later
+    } else if link.is_short(Degree::Full) {
+        Room::None(OUT_OF_MEMORY_THERE)
+    } else {
+        Room::Enough
+    }
+}
+
 impl Peer {
     fn new(link: &Arc<Link>) -> Self {
         let work = Work {
@@ -145,13 +143,7 @@ impl Peer {
             evicted_at: Acknowledged::default(),
             is_in_vain: false,
         };
-        Self {
-            link: Arc::clone(link),
-            short: AtomicU64::new(0),
-            is_pressing: AtomicBool::new(false),
-            since: AtomicU64::new(0),
-            work: Mutex::new(work),
-        }
+        Self { link: Arc::clone(link), short: AtomicU64::new(0), work: Mutex::new(work) }
     }
 
     fn is_short(&self) -> bool {
@@ -159,18 +151,10 @@ impl Peer {
     }
 
     fn is_pressing(&self) -> bool {
-        self.is_pressing.load(Relaxed)
+        self.link.is_short(Degree::Pressing)
     }
 
-    fn pressing_for(&self, now: Tick) -> Duration {
-        if self.is_pressing() { now.since(Tick(self.since.load(Relaxed))) } else { Duration::ZERO }
-    }
-
-    fn heard(&self, acknowledged: Acknowledged, shortage: Option<Shortage>, now: Tick) {
-        if !self.is_pressing() {
-            self.since.store(now.0, Relaxed);
-        }
-        self.is_pressing.store(shortage.is_some_and(|it| it.degree >= Degree::Pressing), Relaxed);
+    fn heard(&self, acknowledged: Acknowledged, shortage: Option<Shortage>) {
         let Some(Shortage { bytes, .. }) = shortage else { return self.short.store(0, Relaxed) };
         // Its large lane stands still until there is room, and nothing that is evicted meanwhile goes that way.
         let large = if self.link.is_at_brim() { u64::MAX } else { acknowledged.large };
@@ -199,7 +183,7 @@ impl Peer {
         if work.evictor.outlook().is_some_and(|outlook| is_too_little(outlook.may_go, short)) {
             // At the brim some partitions are not seen.
             work.is_in_vain |=
-                !self.link.is_at_brim() && self.pressing_for(node.clock().now()) > patience(policy);
+                !self.link.is_at_brim() && self.link.pressing_for(node.clock().now()) > patience(policy);
             return if work.is_in_vain { Room::None(OUT_OF_MEMORY_THERE) } else { unpaid };
         }
         self.evict(node, policy, &mut work);
@@ -232,8 +216,8 @@ mod tests {
         let says = |degree: Option<Degree>, now| {
             let shortage = degree.map(|degree| Shortage { bytes: 9, degree });
             peers.heard(&link, Acknowledged::default(), shortage, now);
-            assert_eq!(peers.room_for_copy(&other, now), Room::Enough);
-            peers.room_for_copy(&link, now)
+            assert_eq!(room_for_copy(&other, now), Room::Enough);
+            room_for_copy(&link, now)
         };
         assert_eq!(says(Some(Degree::Slight), start), Room::Enough);
         assert_eq!(says(Some(Degree::Pressing), start), Room::Later);
@@ -242,7 +226,7 @@ mod tests {
         // What it asked for has gone, which does not say that it was enough.
         peers.short.load()[0].short.store(0, Relaxed);
         peers.closed(&other);
-        assert_eq!(peers.room_for_copy(&link, start), Room::Later);
+        assert_eq!(room_for_copy(&link, start), Room::Later);
         assert_eq!(says(None, start + 3 * PATIENCE), Room::Enough);
     }
 
@@ -251,7 +235,7 @@ mod tests {
         let (link, start) = (Arc::new(Link::new(NodeId(2), Incarnation(1))), Tick(1));
         let grants = |bytes, now| {
             link.grant(Some(bytes), None, now);
-            Peers::default().room_for_copy(&link, now)
+            room_for_copy(&link, now)
         };
         assert_eq!([0, 1, 0].map(|bytes| grants(bytes, start)), [Room::Later, Room::Enough, Room::Later]);
         assert_eq!(grants(0, start + PATIENCE), Room::Enough);

@@ -1,6 +1,6 @@
 //! Memory that a large write takes while it runs, beside its own bytes.
 //!
-//! For: writes whose strings are copied (members of sets, several values, transactions, scripts), and those that make a large
+//! For: writes whose strings are copied (entries of streams, several values, transactions, scripts), and those that make a large
 //! result of what is stored. Each waits until that much more may be resident, or is refused; in a full node they run one at a
 //! time, since all together could need more than there is.
 //! Not here: how much it is (`net::front`, `command::lengthy`), the write's own bytes on their way (`coming`, `brim`).

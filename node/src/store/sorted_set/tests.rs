@@ -68,11 +68,11 @@ proptest! {
         for (what, member, kind, value) in steps {
             let member = format!("m{}", member % members).into_bytes();
             if what == 0 {
-                set.apply(&SortedSetChange::Remove { member: &member });
+                set.apply(&SortedSetChange::Remove { member: Item::Plain(&member) });
                 model.remove(&member);
             } else {
                 let score = number(kind, value);
-                set.apply(&SortedSetChange::Put { member: &member, score });
+                set.apply(&SortedSetChange::Put { member: Item::Plain(&member), score });
                 model.put(&member, score);
             }
         }
@@ -82,7 +82,7 @@ proptest! {
             prop_assert_eq!(table.ranks.upwards(0).count(), set.view().len());
         }
         for member in model.scores.clone().into_keys().skip(3) {
-            set.apply(&SortedSetChange::Remove { member: &member });
+            set.apply(&SortedSetChange::Remove { member: Item::Plain(&member) });
             model.remove(&member);
         }
         model.compare(set.view())?;

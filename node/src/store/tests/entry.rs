@@ -33,8 +33,10 @@ fn collection((kind, count, has_integers): (Kind, u32, bool)) -> Value {
         let change = match kind {
             Kind::Hash => Change::Hash(HashChange::Set { field: item, value: item.into() }),
             Kind::List => Change::List(ListChange::PushBack { item: item.into() }),
-            Kind::Set => Change::Set(SetChange::Add { member: item }),
-            Kind::SortedSet => Change::SortedSet(SortedSetChange::Put { member: item, score: Score::ONE }),
+            Kind::Set => Change::Set(SetChange::Add { member: item.into() }),
+            Kind::SortedSet => {
+                Change::SortedSet(SortedSetChange::Put { member: item.into(), score: Score::ONE })
+            }
             Kind::Stream => Change::Stream(StreamChange::DestroyGroup { group: item }),
         };
         change.apply(&mut value);

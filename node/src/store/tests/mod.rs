@@ -170,7 +170,11 @@ fn model_apply(model: &mut Content, effect: Effect<'_>) {
             model.insert(key.to_vec(), (value.to_value(), deadline_ms));
         }
         Effect::Collection { key, state, deadline_ms } => {
-            model.insert(key.to_vec(), (state.to_value(), deadline_ms));
+            model.insert(key.to_vec(), (state.to_value(&Source::none()), deadline_ms));
+        }
+        Effect::Carried { key, from, stays } => {
+            let carried = if stays { model.get(from).cloned() } else { model.remove(from) };
+            model.extend(carried.map(|carried| (key.to_vec(), carried)));
         }
         Effect::Change { key, change } => {
             let entry = model.entry(key.to_vec()).or_insert_with(|| (change.kind().empty(), None));

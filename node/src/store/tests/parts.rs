@@ -1,11 +1,12 @@
 //! Large collections in parts: what arrives is equal, in the same order, whatever changes meanwhile.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
 use super::*;
 use crate::store::edits::Edit;
-use crate::store::{Collection, Kind, Source};
+use crate::store::xstream::Fields;
+use crate::store::{Collection, Item, Kind, Score, Source};
 
 const KEY: &[u8] = b"collection";
 
@@ -209,7 +210,7 @@ fn a_part_is_as_large_as_it_should_be() {
 fn what_is_no_part_of_what_arrives_is_refused() {
     let mut target = Keyspace::new(7);
     let mut garbage = Garbage::default();
-    let change = Change::Set(SetChange::Add { member: b"m" });
+    let change = Change::Set(SetChange::Add { member: b"m".into() });
     let mut bytes = BytesMut::new();
     Effect::Change { key: KEY, change }.encode(&mut bytes);
     assert!(target.apply_part(false, &bytes, &Source::none(), &mut garbage).is_err(), "nothing arrives");
@@ -247,32 +248,52 @@ fn a_command_that_changes_too_much_ends_a_copying() {
         primary.read_part(id, 1 << 10, &mut Rope::new(), |_| true).expect("it is there");
     }
     for number in 0..18_000 {
-        let change = Change::Set(SetChange::Remove { member: &member(number) });
+        let name = member(number);
+        let change = Change::Set(SetChange::Remove { member: Item::Plain(&name) });
         primary.change_collection(place, &change, &mut garbage);
     }
     assert!(!primary.has_parts(id));
 }
 
+/// A collection of these items; each field has a deadline, but for the last.
+fn collection_of(kind: Kind, items: &[&[u8]]) -> Value {
+    let mut value = kind.empty_table();
+    for (number, &bytes) in (1..).zip(items) {
+        let (item, field) = (Item::Plain(bytes), &[number][..]);
+        let fields = Fields::encode([field, bytes].into_iter());
+        let fields = Fields::from_bytes(&fields).expect("one pair");
+        let change = match kind {
+            Kind::Hash => Change::Hash(HashChange::Set { field, value: item }),
+            Kind::List => Change::List(ListChange::PushBack { item }),
+            Kind::Set => Change::Set(SetChange::Add { member: item }),
+            Kind::SortedSet => Change::SortedSet(SortedSetChange::Put { member: item, score: Score::ONE }),
+            Kind::Stream => Change::Stream(StreamChange::Add { id: StreamId::new(number.into(), 0), fields }),
+        };
+        change.apply(&mut value);
+        let deadline_ms = (usize::from(number) < items.len()).then_some(1 << 50);
+        Change::Hash(HashChange::Deadline { field, deadline_ms }).apply(&mut value);
+    }
+    value
+}
+
 #[test]
-fn long_items_arrive_in_their_places_and_are_not_copied_for_it() {
-    let long = vec![7; korum_protocol::rope::HELD_BYTES_MIN];
-    let items: [&[u8]; 5] = [&long, b"short", &long, &long, b""];
-    for kind in [Kind::Hash, Kind::List] {
-        let mut value = kind.empty_table();
-        for (item, field) in items.into_iter().map(Into::into).zip(b"abcde".chunks(1)) {
-            if kind == Kind::Hash {
-                Change::Hash(HashChange::Set { field, value: item }).apply(&mut value);
-                let deadline_ms = (field[0] < b'd').then_some(1 << 50);
-                Change::Hash(HashChange::Deadline { field, deadline_ms }).apply(&mut value);
-            } else {
-                Change::List(ListChange::PushBack { item }).apply(&mut value);
-            }
-        }
-        let (mut pair, mut first) = (Pair::new(kind, Vec::new()), Rope::new());
-        pair.primary.put_value(pair.primary.place(KEY), value, None, &mut Garbage::default());
-        let value = pair.primary.peek(KEY, 0).expect("it is there").value();
-        put_part(&mut first, KEY, value, Prefix::Items(0), 1 << 10);
-        assert!(first.len() > long.len() && first.copied().len() < 100);
-        assert_eq!(pair.copy(1 << 10, Vec::new(), 0), 4);
+fn long_items_arrive_in_their_places_and_neither_node_copies_them() {
+    let [first, second, third] = [1, 2, 3].map(|byte| vec![byte; korum_protocol::rope::HELD_BYTES_MIN]);
+    for kind in Kind::ALL {
+        let value = collection_of(kind, &[&first, b"short", &second, &third, b""]);
+        let (mut pair, mut part) = (Pair::new(kind, Vec::new()), Rope::new());
+        put_part(&mut part, KEY, value.as_ref(), Prefix::Items(0), 1 << 10);
+        assert!(part.len() > first.len() && part.copied().len() < 200, "{kind:?}");
+
+        let (source, mut garbage) = (Source::of(part.into_bytes()), Garbage::default());
+        pair.target.apply_part(true, source.buffer(), &source, &mut garbage).expect("a part");
+        assert!(!source.buffer().is_unique(), "{kind:?} does not keep the buffer");
+        let Ok(Effect::Collection { state, .. }) = Effect::decode(&mut &source.buffer()[..]) else {
+            panic!("a part is a state")
+        };
+        assert_eq!(state.long_items().count(), 1);
+
+        pair.primary.put_value(pair.primary.place(KEY), value, None, &mut garbage);
+        assert_eq!(pair.copy(1 << 10, Vec::new(), 0), 4, "{kind:?}");
     }
 }

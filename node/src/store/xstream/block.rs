@@ -12,12 +12,16 @@
 //! does for its nodes with its defaults, so that `~` trims the same entries: that takes the size that Redis' form
 //! of the block would have.
 
+use std::ops::RangeInclusive;
+
+use super::content::Content;
 use super::fields::{
     Entry, Fields, number_bytes, put_number, put_string, string_bytes, take_number, take_string,
 };
 use super::id::StreamId;
 use crate::store::gather::Mover;
 use crate::store::integer;
+use crate::store::item::Item;
 
 /// Most entries that a block ever takes (Redis' `stream-node-max-entries`).
 pub const BLOCK_ENTRIES_MAX: u16 = 100;
@@ -27,7 +31,7 @@ const BLOCK_BYTES_MAX: usize = 4096;
 /// Entries whose ids follow each other. It is never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Block {
-    bytes: Vec<u8>,
+    bytes: Content,
     /// The id of the entry that came last, whether it is still there or not.
     pub(super) last: StreamId,
     /// Entries that are there.
@@ -48,13 +52,14 @@ impl Block {
         let head =
             listpack::EMPTY + 3 * listpack::integer(0) + listpack::integer(fields.len() as i64) + names;
         let mut block = Self {
-            bytes,
+            bytes: Content::Own(bytes),
             last: id,
             len: 0,
             used: 0,
             listpack_bytes: u32::try_from(head).unwrap_or(u32::MAX),
         };
         block.push(id, id, fields);
+        block.bytes.hold_if_long();
         block
     }
 
@@ -75,10 +80,11 @@ impl Block {
             || fields.iter().flat_map(|(name, value)| [name, value].into_iter().skip(has_names.into()));
         let bytes =
             head.into_iter().map(number_bytes).sum::<usize>() + strings().map(string_bytes).sum::<usize>();
-        self.bytes.reserve(number_bytes(bytes as u64) + bytes);
-        put_number(&mut self.bytes, bytes as u64);
-        head.into_iter().for_each(|number| put_number(&mut self.bytes, number));
-        strings().for_each(|string| put_string(&mut self.bytes, string));
+        let out = self.bytes.to_mut();
+        out.reserve(number_bytes(bytes as u64) + bytes);
+        put_number(out, bytes as u64);
+        head.into_iter().for_each(|number| put_number(out, number));
+        strings().for_each(|string| put_string(out, string));
         // Flags, differences and the number of items behind; then the items.
         let count = fields.len() as i64;
         let mut listpack_bytes = listpack::integer(0) + listpack::integer(ms) + listpack::integer(seq);
@@ -94,12 +100,16 @@ impl Block {
 
     /// No entry will be added any more.
     pub(super) fn close(&mut self) {
-        self.bytes.shrink_to_fit();
+        if let Content::Own(bytes) = &mut self.bytes {
+            bytes.shrink_to_fit();
+        }
     }
 
     /// Moves its allocation, if that is scattered.
     pub(super) fn gather(&mut self, mover: &mut Mover) {
-        mover.row(&mut self.bytes);
+        if let Content::Own(bytes) = &mut self.bytes {
+            mover.row(bytes);
+        }
     }
 
     /// Bytes of its entries.
@@ -131,48 +141,59 @@ impl Block {
         })
     }
 
-    /// Removes the entries that are to go; how many went.
+    /// Removes the entries that are to go; how many went. If that was all, it is to be dropped.
     pub(super) fn remove(&mut self, first: StreamId, is_gone: impl Fn(StreamId) -> bool) -> usize {
+        // A long entry is alone in its block, which is not copied to be left as it is, or empty.
+        if self.len == 1 {
+            let removed = self.entries(first).all(|entry| is_gone(entry.id));
+            self.len -= u16::from(removed);
+            return removed.into();
+        }
         let start = self.bytes.len() - self.parts().2.len();
-        let (mut from, mut to, mut removed) = (start, start, 0);
-        while from < self.bytes.len() {
-            let mut rest = &self.bytes[from..];
-            let id = self.entry_id(first, rest);
+        let (bytes, mut from, mut to, mut removed) = (self.bytes.to_mut(), start, start, 0);
+        while from < bytes.len() {
+            let mut rest = &bytes[from..];
+            let id = Self::entry_id(first, rest);
             let entry = take_string(&mut rest);
-            let end = if entry.is_some() { self.bytes.len() - rest.len() } else { self.bytes.len() };
+            let end = if entry.is_some() { bytes.len() - rest.len() } else { bytes.len() };
             if id.is_some_and(&is_gone) {
                 removed += 1;
             } else {
-                self.bytes.copy_within(from..end, to);
+                bytes.copy_within(from..end, to);
                 to += end - from;
             }
             from = end;
         }
-        self.bytes.truncate(to);
-        if self.bytes.capacity() > 2 * self.bytes.len().max(64) {
-            self.bytes.shrink_to(self.bytes.len());
+        bytes.truncate(to);
+        if bytes.capacity() > 2 * bytes.len().max(64) {
+            bytes.shrink_to(bytes.len());
         }
         self.len -= removed;
         usize::from(removed)
     }
 
-    fn entry_id(&self, first: StreamId, mut entries: &[u8]) -> Option<StreamId> {
+    fn entry_id(first: StreamId, mut entries: &[u8]) -> Option<StreamId> {
         let mut entry = take_string(&mut entries)?;
         let ms = first.ms.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
         let seq = first.seq.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
         Some(StreamId { ms, seq })
     }
 
-    /// Appends it as bytes.
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
+    /// Appends the first of its bytes, and returns the rest.
+    pub(super) fn write(&self, out: &mut Vec<u8>) -> Item<'_> {
         out.extend_from_slice(&self.last.to_bytes());
         put_number(out, self.used.into());
         put_number(out, self.listpack_bytes.into());
-        out.extend_from_slice(&self.bytes);
+        self.bytes.item()
     }
 
     /// Reads all of `input`; `None` if it is not a block that begins with `first`, or its ids are not in order.
-    pub(super) fn read(mut input: &[u8], first: StreamId) -> Option<Self> {
+    /// It has what `keep` makes of its bytes. Also returns the ids of its first and its last entry.
+    pub(super) fn read(
+        mut input: &[u8],
+        first: StreamId,
+        keep: impl FnOnce(&[u8]) -> Content,
+    ) -> Option<(Self, RangeInclusive<StreamId>)> {
         let (last, rest) = input.split_first_chunk()?;
         input = rest;
         let last = StreamId::from_bytes(*last);
@@ -183,7 +204,7 @@ impl Block {
         for _ in 0..pairs {
             take_string(&mut rest)?;
         }
-        let (mut len, mut before) = (0u16, None);
+        let (mut len, mut least, mut before) = (0u16, None, None);
         while !rest.is_empty() {
             let mut entry = take_string(&mut rest)?;
             let ms = first.ms.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
@@ -192,7 +213,7 @@ impl Block {
             if id < before.map_or(first, |before| before) || before == Some(id) {
                 return None;
             }
-            before = Some(id);
+            (least, before) = (least.or(Some(id)), Some(id));
             let own = usize::try_from(take_number(&mut entry)?).ok()?;
             let strings = if own == 0 { pairs } else { own.checked_mul(2)? };
             for _ in 0..strings {
@@ -203,8 +224,9 @@ impl Block {
             }
             len = len.checked_add(1)?;
         }
-        let is_whole = pairs > 0 && len > 0 && len <= used && before.is_some_and(|top| top <= last);
-        is_whole.then(|| Self { bytes: input.to_vec(), last, len, used, listpack_bytes })
+        let (least, top) = least.zip(before)?;
+        let is_whole = pairs > 0 && len <= used && top <= last;
+        is_whole.then(|| (Self { bytes: keep(input), last, len, used, listpack_bytes }, least..=top))
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! For: the data of `XADD` and kin.
 //! Not here: what a command means (`command::stream`), bytes between nodes (`replication::effect`).
-//! Next: `block` holds entries, `group` what was given to whom; `change` is the only way to change a stream, `trim`
+//! Next: `block` holds entries in its `content`, `group` what was given to whom; `change` is the only way to change a stream, `trim`
 //! says what is too old, `parts` takes a stream apart for its way to another node.
 
 use super::allocator::fitting;
@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 mod block;
 mod change;
+mod content;
 mod fields;
 mod group;
 mod id;

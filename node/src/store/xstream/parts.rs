@@ -15,9 +15,11 @@ use std::sync::Arc;
 
 use super::Stream;
 use super::block::Block;
+use super::content::Content;
 use super::fields::{put_number, put_string, take_number, take_string};
 use super::group::{Deliveries, Group};
 use super::id::StreamId;
+use crate::store::{Item, Source};
 
 const PART_BLOCK: u8 = 1;
 const PART_GROUP: u8 = 2;
@@ -29,8 +31,8 @@ impl Stream {
         1 + self.blocks.len() + self.groups.len()
     }
 
-    /// Gives all parts, in order.
-    pub fn parts(&self, each: impl FnMut(&[u8])) {
+    /// Gives all parts, in order: of each its first bytes, and the rest, which may be long.
+    pub fn parts(&self, each: impl FnMut(&[u8], Item<'_>)) {
         let _ = self.parts_behind(None, usize::MAX, each);
     }
 
@@ -40,13 +42,13 @@ impl Stream {
         &self,
         after: Option<StreamId>,
         budget_bytes: usize,
-        mut each: impl FnMut(&[u8]),
+        mut each: impl FnMut(&[u8], Item<'_>),
     ) -> (Option<StreamId>, bool) {
         let mut part = Vec::new();
         put_id(&mut part, self.last_id);
         put_id(&mut part, self.max_deleted);
         put_number(&mut part, self.entries_added);
-        each(&part);
+        each(&part, Item::Plain(&[]));
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut bytes, mut last) = (0, after);
         for (first, block) in self.blocks.range((from, Bound::Unbounded)) {
@@ -56,9 +58,9 @@ impl Stream {
             part.clear();
             part.push(PART_BLOCK);
             put_id(&mut part, *first);
-            block.write(&mut part);
-            each(&part);
-            bytes += part.len();
+            let rest = block.write(&mut part);
+            each(&part, rest);
+            bytes += part.len() + rest.len();
             last = Some(*first);
         }
         for (name, group) in self.groups() {
@@ -66,15 +68,15 @@ impl Stream {
             part.push(PART_GROUP);
             put_string(&mut part, name);
             put_group(&mut part, group);
-            each(&part);
+            each(&part, Item::Plain(&[]));
         }
         (last, true)
     }
 
     /// Adds what such a row of parts holds, behind what there is; whether it fits there.
     #[must_use]
-    pub fn append_parts<'a>(&mut self, parts: impl Iterator<Item = &'a [u8]>) -> bool {
-        let Some(more) = Self::from_parts(parts) else { return false };
+    pub fn append_parts<'a>(&mut self, parts: impl Iterator<Item = &'a [u8]>, source: &Source) -> bool {
+        let Some(more) = Self::from_parts(parts, source) else { return false };
         let last = self.blocks.values().next_back().map(|block| block.last);
         let first = more.blocks.keys().next().copied();
         if last.zip(first).is_some_and(|(last, first)| first <= last) {
@@ -88,9 +90,35 @@ impl Stream {
         more.groups.into_iter().all(|(name, group)| self.add_group(&name, *group))
     }
 
-    /// The stream of these parts, if they are one.
+    /// Is this part, which is not the first, a block of entries?
     #[must_use]
-    pub fn from_parts<'a>(mut parts: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
+    pub fn is_block(part: &[u8]) -> bool {
+        part.first() == Some(&PART_BLOCK)
+    }
+
+    /// Are these the parts of a stream? No entry is copied to find out.
+    #[must_use]
+    pub fn are_parts<'a>(parts: impl Iterator<Item = &'a [u8]>) -> bool {
+        Self::built(parts, |_, _| Content::Own(Vec::new())).is_some()
+    }
+
+    /// The stream of these parts, if they are one. A long block that `source` allows to keep is not copied.
+    #[must_use]
+    pub(super) fn from_parts<'a>(parts: impl Iterator<Item = &'a [u8]>, source: &Source) -> Option<Self> {
+        Self::built(parts, |part, bytes| {
+            source.as_item(part, |part| match part {
+                Item::Plain(_) => Content::Own(bytes.to_vec()),
+                Item::Held(part) => Content::Held(Box::new(part.slice(part.len() - bytes.len()..))),
+            })
+        })
+    }
+
+    /// `keep` gets each part that is a block, and the bytes at its end that the block consists of.
+    /// What it makes of them is not read here, so it may be nothing.
+    fn built<'a>(
+        mut parts: impl Iterator<Item = &'a [u8]>,
+        keep: impl Fn(&[u8], &[u8]) -> Content,
+    ) -> Option<Self> {
         let mut stream = Self::default();
         let head = &mut parts.next()?;
         let (last_id, max_deleted) = (take_id(head)?, take_id(head)?);
@@ -100,7 +128,7 @@ impl Stream {
         }
         for part in parts {
             match part.split_first()? {
-                (&PART_BLOCK, rest) => stream.take_block(rest)?,
+                (&PART_BLOCK, rest) => stream.take_block(rest, |bytes| keep(part, bytes))?,
                 (&PART_GROUP, rest) => stream.take_group(rest)?,
                 _ => return None,
             }
@@ -113,16 +141,15 @@ impl Stream {
         Some(stream)
     }
 
-    fn take_block(&mut self, mut part: &[u8]) -> Option<()> {
+    fn take_block(&mut self, mut part: &[u8], keep: impl FnOnce(&[u8]) -> Content) -> Option<()> {
         let first = take_id(&mut part)?;
-        let block = Block::read(part, first)?;
-        let mut ids = block.entries(first).map(|entry| entry.id);
-        let (least, top) = (ids.next()?, ids.last());
-        let is_next = least > self.last_id && self.blocks.keys().next_back().is_none_or(|last| *last < first);
+        let (block, ids) = Block::read(part, first, keep)?;
+        let is_next =
+            *ids.start() > self.last_id && self.blocks.keys().next_back().is_none_or(|last| *last < first);
         if !is_next {
             return None;
         }
-        self.last_id = top.unwrap_or(least);
+        self.last_id = *ids.end();
         self.len += u64::from(block.len);
         self.block_bytes += block.bytes();
         self.blocks.insert(first, Arc::new(block));

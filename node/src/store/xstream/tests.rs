@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::store::Source;
 use proptest::prelude::*;
 
 /// Fields with their values.
@@ -73,9 +74,9 @@ fn owned(entry: Entry<'_>) -> (StreamId, Pairs) {
 
 fn read_back(stream: &Stream) -> Stream {
     let mut parts = Vec::new();
-    stream.parts(|part| parts.push(part.to_vec()));
+    stream.parts(|head, tail| parts.push([head, &tail].concat()));
     assert_eq!(parts.len(), stream.parts_len());
-    Stream::from_parts(parts.iter().map(Vec::as_slice)).expect("it was just taken apart")
+    Stream::from_parts(parts.iter().map(Vec::as_slice), &Source::none()).expect("it was just taken apart")
 }
 
 impl Model {
@@ -222,12 +223,14 @@ proptest! {
             group: GROUP, consumer: b"c", time_ms: 7, deliveries: Deliveries::More, ids: Ids::new(ids),
         });
         let mut parts = Vec::new();
-        stream.parts(|part| parts.push(part.to_vec()));
+        stream.parts(|head, tail| parts.push([head, &tail].concat()));
         let which = index.index(parts.len());
         let part = &mut parts[which];
         let place = index.index(part.len());
         if cut { part.truncate(place) } else { part[place] ^= byte.max(1) };
-        if let Some(read) = Stream::from_parts(parts.iter().map(Vec::as_slice)) {
+        let read = Stream::from_parts(parts.iter().map(Vec::as_slice), &Source::none());
+        prop_assert_eq!(Stream::are_parts(parts.iter().map(Vec::as_slice)), read.is_some());
+        if let Some(read) = read {
             read.check();
             prop_assert_eq!(read.range(StreamId::MIN, StreamId::MAX).map(owned).count() as u64, read.len());
         }

@@ -129,7 +129,7 @@ fn set(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
     each(form, input, |item| {
         let Item::Member(member) = item else { return false };
         let is_new = !set.view().contains(member);
-        set.apply(&SetChange::Add { member });
+        set.apply(&SetChange::Add { member: member.into() });
         is_new
     })?;
     Ok(Value::Set(Box::new(set)))
@@ -142,7 +142,7 @@ fn sorted_set(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
         let Some(score) = Score::new(score).filter(|_| set.view().score(member).is_none()) else {
             return false;
         };
-        set.apply(&SortedSetChange::Put { member, score });
+        set.apply(&SortedSetChange::Put { member: member.into(), score });
         true
     })?;
     Ok(Value::SortedSet(Box::new(set)))
