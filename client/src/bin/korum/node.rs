@@ -17,6 +17,9 @@ use crate::socket::{self, Socket};
 /// Longest time to open a connection: a node that is there answers in milliseconds.
 const CONNECT: Duration = Duration::from_secs(2);
 
+/// So much of a request has to be taken within the time that an answer may take.
+const WRITTEN_BYTES: usize = 1 << 20;
+
 /// An open connection.
 pub struct Node {
     /// Where it leads, as `host:port`.
@@ -119,10 +122,13 @@ impl Node {
 
     /// Writes all of it; TLS would keep the end of it without the flush.
     async fn write(&mut self, request: &[u8]) -> Result<(), Failure> {
-        let sent = match self.stream.write_all(request).await {
-            Ok(()) => self.stream.flush().await,
-            failed => failed,
+        let sending = async {
+            for piece in request.chunks(WRITTEN_BYTES) {
+                timeout(self.patience, self.stream.write_all(piece)).await??;
+            }
+            timeout(self.patience, self.stream.flush()).await?
         };
+        let sent: std::io::Result<()> = sending.await;
         sent.map_err(|error| self.lost(&error.to_string()))
     }
 

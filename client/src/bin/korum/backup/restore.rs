@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use korum_protocol::resp::decode::Reply;
@@ -58,20 +58,19 @@ pub async fn run(
     let doors: Arc<[String]> = up.map(address).collect();
     let progress = Arc::new(Progress::default());
     let shown = progress.show("restored", Some(summary.keys), None);
-    let mut tasks = JoinSet::new();
+    let (mut tasks, has_failed) = (JoinSet::new(), Arc::new(AtomicBool::new(false)));
     for (number, (name, _)) in summary.files.iter().enumerate() {
-        let door = Door { access: access.clone(), doors: Arc::clone(&doors), turn: number, node: None };
+        let (doors, has_failed) = (Arc::clone(&doors), Arc::clone(&has_failed));
+        let door = Door { access: access.clone(), doors, turn: number, node: None, has_failed };
         tasks.spawn(read_file(directory.join(name), door, Arc::clone(&progress)));
     }
+    // After a failure the others wait for their answers, or the node would write keys after this has ended.
     let mut outcome = Ok(());
     while let Some(ended) = tasks.join_next().await {
-        let ended = ended.map_err(|error| Failure::Refused(error.to_string())).and_then(|ended| ended);
-        if ended.is_err() {
-            outcome = ended;
-            break;
-        }
+        outcome =
+            outcome.and(ended.map_err(|error| Failure::Refused(error.to_string())).and_then(|ended| ended));
+        has_failed.store(outcome.is_err(), Relaxed);
     }
-    tasks.shutdown().await;
     progress::end(&shown);
     let keys = progress.keys.load(Relaxed);
     outcome.map_err(|failure| match failure.with(&unfinished(keys)) {
@@ -172,6 +171,8 @@ struct Door {
     doors: Arc<[String]>,
     turn: usize,
     node: Option<Node>,
+    /// Another file could not be restored: nothing more is sent.
+    has_failed: Arc<AtomicBool>,
 }
 
 impl Door {
@@ -179,6 +180,9 @@ impl Door {
     async fn send(&mut self, commands: &[Vec<Bytes>]) -> Result<(), Failure> {
         let mut tries = 0;
         loop {
+            if self.has_failed.load(Relaxed) {
+                return Err(Failure::Refused("another part of the backup has failed".to_owned()));
+            }
             match self.try_send(commands).await {
                 Err(failure) if is_passing(&failure) && tries < TRIES => {
                     tries += 1;
