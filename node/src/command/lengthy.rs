@@ -19,6 +19,7 @@ use super::args::is;
 use super::growth::end_of;
 use super::unit::Unit;
 use super::{Names, geo, list, sorted_set, stream};
+use crate::replication::effect::Reach;
 use crate::script::cache::{digest, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::{Keyspace, ListRef, Source, ValueRef, integer};
@@ -167,8 +168,8 @@ pub struct Prospect<'a> {
     pub now_ms: u64,
     /// The partition has copies, which get its effects.
     pub is_followed: bool,
-    /// They may be told the name of a key in place of its value.
-    pub may_refer: bool,
+    /// What those may refer to.
+    pub reach: Reach,
 }
 
 impl Prospect<'_> {
@@ -211,7 +212,7 @@ impl Prospect<'_> {
             BitOp => self.result_bytes(),
             // Its members are gathered, then stored.
             SUnionStore | ZUnionStore | Sort => (2 + carried) * self.result_bytes(),
-            Rename | RenameNx | Move | Copy if !self.may_refer && !self.is_string(1) => {
+            Rename | RenameNx | Move | Copy if !self.reach.covers_other_keys() && !self.is_string(1) => {
                 carried * self.source_bytes(1)
             }
             Append | SetRange | SetBit | BitField => {
@@ -225,7 +226,7 @@ impl Prospect<'_> {
     #[must_use]
     pub fn is_result_kept(&self) -> bool {
         self.spec.id == CommandId::BitOp
-            || self.spec.id == CommandId::Copy && (self.may_refer || self.is_string(1))
+            || self.spec.id == CommandId::Copy && (self.reach.covers_other_keys() || self.is_string(1))
     }
 
     fn is_string(&self, at: usize) -> bool {
@@ -338,7 +339,11 @@ impl Prospect<'_> {
                 }
                 _ => 0,
             },
-            Cost::Carried if !self.is_followed || self.may_refer && self.spec.id != CommandId::Copy => 0,
+            Cost::Carried
+                if !self.is_followed || self.reach.covers_other_keys() && self.spec.id != CommandId::Copy =>
+            {
+                0
+            }
             Cost::Carried => match self.value(1) {
                 Some(ValueRef::String(_)) | None => 0,
                 Some(value) => whole(value, ITEM),

@@ -63,6 +63,7 @@ fn in_sets() {
         ("sadd {s}1 L", ":1|"),
         ("sadd {s}1 M L", ":1|"),
         ("smove {s}1 {s}2 M", ":1|"),
+        ("srandmember {s}2 -2", "*2|MM"),
         ("spop {s}2", "M"),
         ("sismember {s}1 L", ":1|"),
         ("smembers {s}1", "*1|L"),
@@ -77,10 +78,15 @@ fn in_sorted_sets() {
     expect_without_copies(&[
         ("zadd z 1 L 2 M 3 a", ":3|"),
         ("zincrby z 3 L", "$1|4|"),
+        ("zrange z 0 -1", "*3|M$1|a|L"),
+        ("zrevrange z 0 0 withscores", "*2|L$1|4|"),
         ("zpopmin z", "*2|M$1|2|"),
         ("zadd z 5 M", ":1|"),
         ("zremrangebyrank z 1 1", ":1|"),
         ("zrem z M", ":1|"),
-        ("zrange z 0 -1", "*1|$1|a|"),
+        ("zadd z 5 L", ":1|"),
+        ("zpopmax z 9", "*4|L$1|5|$1|a|$1|3|"),
+        ("zadd z 1 M", ":1|"),
+        ("zrandmember z", "M"),
     ]);
 }

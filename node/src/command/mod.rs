@@ -26,6 +26,7 @@ pub mod looks;
 pub mod names;
 mod later;
 mod lengthy;
+mod removal;
 // About keys, under a partition's lock.
 pub mod bitmap;
 pub mod blocking;
@@ -235,7 +236,8 @@ impl<'a> Call<'a> {
     fn carry(&mut self, source: Place<'_>, target: Place<'_>, stays: bool) -> Result<(), Stop> {
         let entry = self.keyspace.peek(source.key, 0).expect("the caller has seen it");
         // A small one takes new memory there, for which a replica's credit has to see its bytes.
-        let refers = self.effects.may_refer && (!stays || entry.heap_bytes() >= HELD_BYTES_MIN);
+        let refers =
+            self.effects.reach.covers_other_keys() && (!stays || entry.heap_bytes() >= HELD_BYTES_MIN);
         if !refers {
             self.fits(entry.value())?;
         }

@@ -1,6 +1,6 @@
 //! Picking items of a collection by chance.
 //!
-//! For: `HRANDFIELD SRANDMEMBER ZRANDMEMBER SPOP`: which items, by their indexes.
+//! For: `HRANDFIELD SRANDMEMBER ZRANDMEMBER`: which items, by their indexes.
 //! Not here: the collections.
 
 use korum_protocol::limits::BULK_BYTES_MAX;
@@ -110,7 +110,7 @@ impl Sample {
     }
 
     /// Indexes below `len`, in no particular order.
-    pub fn indexes(self, len: usize, random: &mut Random) -> impl Iterator<Item = usize> {
+    fn indexes(self, len: usize, random: &mut Random) -> impl Iterator<Item = usize> {
         let size = self.size(len);
         let distinct = match self {
             Self::Distinct(_) if size < len => index::sample(random, len, size).into_vec(),

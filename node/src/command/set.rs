@@ -82,6 +82,14 @@ fn reply_members(reply: &mut ReplyWriter<'_>, set: SetRef<'_>) {
     }
 }
 
+/// Writes the member with this index in the set's order.
+fn reply_member(reply: &mut ReplyWriter<'_>, set: SetRef<'_>, index: usize) {
+    match set.table_item(index) {
+        Some(member) => reply_item(reply, member),
+        None => set.nth(index).into_iter().for_each(|member| reply_string(reply, member)),
+    }
+}
+
 /// `SISMEMBER key member`
 pub fn sismember(call: &mut Call<'_>) {
     call.answer(|call| {

@@ -9,8 +9,8 @@ use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use super::args::{is, wrong_number};
 use super::scan::{self, reply_head};
-use super::{Call, SYNTAX_ERROR};
-use crate::store::{Change, Classes, Kind, Score, SortedSet, SortedSetChange, SortedSetRef};
+use super::{Call, SYNTAX_ERROR, reply_item};
+use crate::store::{Change, Classes, Item, Kind, Score, SortedSet, SortedSetChange, SortedSetRef};
 
 mod add;
 mod algebra;
@@ -176,11 +176,11 @@ impl Layout {
         reply.array(items);
     }
 
-    fn member(self, reply: &mut ReplyWriter<'_>, member: &[u8], score: Score) {
+    fn member(self, reply: &mut ReplyWriter<'_>, member: Item<'_>, score: Score) {
         if self.in_pairs {
             reply.array(2);
         }
-        reply.bulk(member);
+        reply_item(reply, member);
         if self.with_scores {
             reply_score(reply, score);
         }

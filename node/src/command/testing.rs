@@ -12,8 +12,8 @@ use rand::SeedableRng;
 use super::{Call, Looks, Names};
 use crate::dispatch::execute;
 use crate::env::random::Random;
-use crate::replication::effect::{Effect, Effects};
-use crate::store::{Classes, Garbage, Keyspace, Notice, Source};
+use crate::replication::effect::{Effect, Effects, Reach};
+use crate::store::{Classes, Collection, Garbage, Keyspace, Notice, Set, SetRef, Source};
 
 /// The moment at which tests begin, Unix ms.
 pub const NOW_MS: u64 = 1_700_000_000_000;
@@ -33,8 +33,8 @@ pub struct Bench {
     /// Whether answers may be put off, and whether the last one was.
     pub puts_off: bool,
     pub has_put_off: bool,
-    /// Whether the replica may be told the name of a key in place of its value.
-    pub may_refer: bool,
+    /// What effects may refer to.
+    pub reach: Reach,
     /// Bytes that it copied into its answer and its effects.
     pub copied: usize,
 }
@@ -52,7 +52,7 @@ impl Bench {
             notices: Vec::new(),
             puts_off: true,
             has_put_off: false,
-            may_refer: false,
+            reach: Reach::Nothing,
             copied: 0,
         }
     }
@@ -68,7 +68,7 @@ impl Bench {
         let source = Source::of(Bytes::copy_from_slice(&buffer));
         let mut out = Rope::new();
         let mut effects = Effects::new(true);
-        effects.may_refer = self.may_refer;
+        effects.reach = self.reach;
         effects.notices.want(Classes::parse("AKEmn"));
         let mut later = None;
         let mut call = Call {
@@ -119,6 +119,12 @@ impl Bench {
             all.iter().map(|e| (e.key().to_vec(), e.value().to_value(), e.deadline_ms())).collect()
         };
         assert_eq!(state(&self.keyspace), state(&self.replica), "the replica follows");
+        let order = |keyspace: &Keyspace| -> Vec<_> {
+            let all = keyspace.scan(Default::default(), usize::MAX).entries;
+            let sets = all.iter().filter_map(|entry| Set::of(entry.value()));
+            sets.flat_map(SetRef::iter).map(|member| member.bytes().into_owned()).collect()
+        };
+        assert!(order(&self.keyspace) == order(&self.replica), "members are drawn by their order");
         out.into_bytes().to_vec()
     }
 

@@ -26,6 +26,7 @@ use crate::command::growth::{growth_on, may_grow};
 use crate::command::{LENGTHY, Names, Prospect};
 use crate::node::Node;
 use crate::replication::credit::Balance;
+use crate::replication::effect::Reach;
 use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
 use crate::store::allocator::SHORT_BYTES_MAX;
@@ -172,12 +173,12 @@ impl Batch {
             return false;
         };
         let (keyspace, is_followed) = (&partition.keyspace, primary.is_followed());
-        let may_refer = is_write && primary.may_refer();
+        let reach = if is_write { primary.reach() } else { Reach::Nothing };
         let names = Names::of(&keyspace.databases, caller);
         if !may_take_long {
             let (reputation, now_ms) = (&node.scripts.reputation, self.means.now_ms);
             let prospect =
-                Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed, may_refer };
+                Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed, reach };
             let time = prospect.time(&self.means.source);
             let lengthy = (time >= LENGTHY).then_some(command);
             let need = match self.room_made_for((command, id)).is_some() {
@@ -197,7 +198,7 @@ impl Batch {
         }
         self.effects.begin(is_followed, node.clients.tracker.is_wanted());
         self.effects.set_read_only(is_read_only);
-        (self.effects.are_lengthy, self.effects.may_refer) = (may_take_long, may_refer);
+        (self.effects.are_lengthy, self.effects.reach) = (may_take_long, reach);
         self.means.looks.prepare(spec, caller.marks_access);
         let out = match into {
             Into::Out => &mut self.out,

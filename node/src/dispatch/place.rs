@@ -16,7 +16,7 @@ use super::route::{NOT_SERVED, Port, Route, route};
 use super::{execute, split};
 use crate::command::{LENGTHY, Names, Prospect, key};
 use crate::node::Node;
-use crate::replication::effect::Effects;
+use crate::replication::effect::{Effects, Reach};
 use crate::store::partition::Role;
 
 impl Batch {
@@ -160,7 +160,7 @@ impl Batch {
             reputation,
             now_ms,
             is_followed: false,
-            may_refer: false,
+            reach: Reach::Nothing,
         }
         .time(&self.means.source);
         if time >= LENGTHY {

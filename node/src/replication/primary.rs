@@ -13,7 +13,7 @@ use korum_protocol::rope::Rope;
 use super::answer::{Compared, Standing};
 use super::copies::{Copies, PeerCopy, Stage};
 use super::credit::Balance;
-use super::effect::{CARRIED_SINCE, Effect, Effects};
+use super::effect::{Effect, Effects, REACH_SINCE, Reach};
 use super::history::History;
 use super::link::{Link, Place};
 use super::message::{Body, Message, SERVICE_BYTES};
@@ -165,7 +165,7 @@ impl Primary {
             match &mut copy.stage {
                 Stage::Live { link, sent, .. } => {
                     let body = Body::Effects { first, count: effects.count() as u32, bytes: effects.rope() };
-                    *sent = link.append_as(&Message { partition, era, body }, effects.are_lengthy);
+                    *sent = link.append_as(&Message { partition, era, body }, effects.may_take_long());
                 }
                 Stage::Streaming { link, next, parts } => {
                     let mut passing = Rope::new();
@@ -178,7 +178,7 @@ impl Primary {
                     }
                     if !passing.is_empty() {
                         let body = Body::Passing { bytes: &passing };
-                        link.append(&Message { partition, era, body });
+                        link.append_as(&Message { partition, era, body }, effects.may_take_long());
                     }
                     if let Some(changes) = parts.and_then(|id| keyspace.take_part_changes(id)) {
                         let body = Body::Part { begins: false, bytes: &changes };
@@ -202,12 +202,15 @@ impl Primary {
         !self.copies.is_empty()
     }
 
-    /// May the next effects name a key in place of its value? Not while a copy is streamed, which may lack that key.
+    /// What the next effects may refer to. A copy that is streamed hears only of keys that it has, and may lack others.
     #[must_use]
-    pub fn may_refer(&self) -> bool {
-        let understands =
-            |copy: &PeerCopy| matches!(&copy.stage, Stage::Live { link, .. } if link.speaks(CARRIED_SINCE));
-        self.copies.iter().all(|copy| understands(copy) || !copy.is_fed())
+    pub fn reach(&self) -> Reach {
+        let reach = |copy: &PeerCopy| match &copy.stage {
+            Stage::Live { link, .. } if link.speaks(REACH_SINCE) => Reach::Partition,
+            Stage::Streaming { link, .. } if link.speaks(REACH_SINCE) => Reach::Key,
+            _ => Reach::Nothing,
+        };
+        self.copies.iter().filter(|copy| copy.is_fed()).map(reach).min().unwrap_or(Reach::Partition)
     }
 
     /// What an answer that saw the present content has to wait for; adds it to `waits`.

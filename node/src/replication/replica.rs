@@ -150,7 +150,11 @@ pub fn in_order(steps: &[HashPosition], ahead: &[HashPosition]) -> Vec<HashPosit
 /// Would applying it take milliseconds, however short it is?
 #[must_use]
 pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
-    let Body::Effects { count, mut bytes, .. } = message.body else { return false };
+    let (count, mut bytes) = match message.body {
+        Body::Effects { count, bytes, .. } => (count, bytes),
+        Body::Passing { bytes } => (0, bytes),
+        _ => return false,
+    };
     let nanos = |effect| match effect {
         Effect::Append { key, tail } => keyspace.edit_bytes(key, |len| len + tail.len()),
         Effect::Overwrite { key, offset, bytes } => {
@@ -165,7 +169,8 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
                 _ => 0,
             }
         }
-        Effect::Change {
+        Effect::Removed { .. }
+        | Effect::Change {
             change: Change::Stream(StreamChange::DestroyGroup { .. } | StreamChange::DeleteConsumer { .. }),
             ..
         } => usize::MAX,

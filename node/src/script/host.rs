@@ -247,7 +247,7 @@ impl<'c, 'a> Commands<'c, 'a> {
             reputation,
             now_ms,
             is_followed: true,
-            may_refer: self.call.effects.may_refer,
+            reach: self.call.effects.reach,
         };
         watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));

@@ -65,6 +65,13 @@ impl Keyspace {
             Effect::Change { change, .. } => {
                 change.held(source, |change| self.change_collection(place, &change, garbage));
             }
+            Effect::Removed { picks, .. } => {
+                if !self
+                    .open_collection(place, picks.pick.kind(), garbage, |open| picks.remove(open, |_, _| {}))
+                {
+                    tracing::error!("members that the primary has removed were missing here");
+                }
+            }
             Effect::Delete { .. } | Effect::Clear | Effect::ClearRoom { .. } | Effect::ClearPart { .. } => {
                 self.remove(place, garbage);
             }

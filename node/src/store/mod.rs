@@ -41,6 +41,7 @@ pub mod set;
 pub mod score;
 pub mod ranks;
 pub mod sorted_set;
+pub mod picks;
 pub mod position;
 pub mod scan;
 mod clear;

@@ -247,8 +247,7 @@ impl Leaving {
                     return;
                 }
                 if matches!(change, SortedSetChange::Remove { .. })
-                    && let Some((member, score)) =
-                        self.moves(set.len(), sent).and_then(|last| set.table_item(last))
+                    && let Some((member, score)) = self.moves(set.len(), sent).and_then(|last| set.item(last))
                 {
                     self.note(Change::SortedSet(SortedSetChange::Put { member, score }));
                 }

@@ -77,6 +77,10 @@ fn packed_upwards(packed: PackedRef<'_>, rank: usize) -> impl Iterator<Item = Pa
     std::iter::from_fn(move || Some((items.next()?, score_of(items.next()?))))
 }
 
+fn plain((member, score): Pair<'_>) -> (Item<'_>, Score) {
+    (Item::Plain(member), score)
+}
+
 impl Table {
     /// Whether an item of the order comes before `score` and `member`.
     fn is_before(&self, ranked: Ranked, score: Score, member: &[u8]) -> bool {
@@ -86,6 +90,11 @@ impl Table {
 
     fn pair(&self, item: u32) -> Option<Pair<'_>> {
         self.members.get(item as usize).map(|(member, score)| (&member[..], *score))
+    }
+
+    /// The same; a long member is held.
+    fn item(&self, item: u32) -> Option<(Item<'_>, Score)> {
+        self.members.get(item as usize).map(|(member, score)| (member.item(), *score))
     }
 
     /// The index and the score of a member.
@@ -243,16 +252,16 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// The members from `rank` on, lowest scores first.
-    pub fn upwards(self, rank: usize) -> impl Iterator<Item = Pair<'a>> {
+    /// The members from `rank` on, lowest scores first; long ones are held.
+    pub fn upwards(self, rank: usize) -> impl Iterator<Item = (Item<'a>, Score)> {
         let (packed, table) = self.forms();
         let pairs = packed.map(|packed| packed_upwards(packed, rank));
-        let others = table.map(|table| table.ranks.upwards(rank).filter_map(move |item| table.pair(item)));
-        pairs.into_iter().flatten().chain(others.into_iter().flatten())
+        let others = table.map(|table| table.ranks.upwards(rank).filter_map(move |item| table.item(item)));
+        pairs.into_iter().flatten().map(plain).chain(others.into_iter().flatten())
     }
 
     /// The members from `rank` on, highest scores first; none if there is no such rank.
-    pub fn downwards(self, rank: usize) -> impl Iterator<Item = Pair<'a>> {
+    pub fn downwards(self, rank: usize) -> impl Iterator<Item = (Item<'a>, Score)> {
         let (packed, table) = self.forms();
         let pairs = packed.filter(|packed| rank < packed.len() / 2).map(|packed| {
             let mut items = packed.iter().rev().skip(packed.len() - 2 * (rank + 1));
@@ -261,8 +270,8 @@ impl<'a> SortedSetRef<'a> {
                 Some((items.next()?, score))
             })
         });
-        let others = table.map(|table| table.ranks.downwards(rank).filter_map(move |item| table.pair(item)));
-        pairs.into_iter().flatten().chain(others.into_iter().flatten())
+        let others = table.map(|table| table.ranks.downwards(rank).filter_map(move |item| table.item(item)));
+        pairs.into_iter().flatten().map(plain).chain(others.into_iter().flatten())
     }
 
     fn forms(self) -> (Option<PackedRef<'a>>, Option<&'a Table>) {
@@ -281,18 +290,13 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// The same of a table; a long member is held.
+    /// The same; a long member is held.
     #[must_use]
-    pub fn table_item(self, index: usize) -> Option<(Item<'a>, Score)> {
-        self.forms().1?.members.get(index).map(|(member, score)| (member.item(), *score))
-    }
-
-    /// One of its members, to be kept; a long one is not copied.
-    #[must_use]
-    pub fn to_member(self, member: &[u8]) -> Member {
-        let plain = Item::Plain(member);
-        let held = plain.is_long().then(|| self.table_item(self.index_of(member)?)).flatten();
-        held.map_or(plain, |(held, _)| held).into()
+    pub fn item(self, index: usize) -> Option<(Item<'a>, Score)> {
+        match self.0 {
+            FormRef::Packed(_) => self.nth(index).map(plain),
+            FormRef::Table(table) => table.item(u32::try_from(index).ok()?),
+        }
     }
 
     /// The index of a member of a table in the set's own order.

@@ -19,7 +19,7 @@
 //! | 13 | the reads of many clients are forwarded in one frame (the node's `dispatch::glance`) |
 //! | 14 | a replica says when no more is to come of a large frame (`Answer` again) |
 //! | 15 | a primary asks a replica for room before a long write or chunk (the node's `replication::promise`); a replica says when it is full |
-//! | 16 | a key that is renamed, moved or copied is named in place of its value (the node's `replication::effect::Effect::Carried`) |
+//! | 16 | a key that is renamed, moved or copied is named in place of its value, and many members that are removed are not named (the node's `replication::effect::Reach`) |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;

@@ -76,6 +76,35 @@ fn a_collection_that_fills_its_nodes_is_renamed_without_any_room() {
 }
 
 #[test]
+fn most_of_a_collection_that_fills_its_nodes_is_removed_without_any_room() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(3, &["--replication", "2"]);
+    let primary = cluster.primary_of("{t}");
+    let mut client = cluster.client(primary);
+    client.patience(Duration::from_secs(30)).expect("a socket");
+    for number in 0..6 {
+        let commands = format!("SADD {{t}}set {number}V;ZADD {{t}}sorted {number} {number}V");
+        assert_eq!(run(&mut client, &commands, VALUE_BYTES).integer(), Some(1));
+    }
+    (0..3).for_each(|node| drop(limit(&cluster, node, "noeviction")));
+    for commands in ["ZREMRANGEBYRANK {t}sorted 1 4", "SPOP {t}set 3"] {
+        assert_eq!(run(&mut client, commands, 0).error(), None, "{commands}");
+        (0..3).for_each(|node| assert_within_the_tenth(&cluster, node));
+    }
+    let left = |client: &mut Connection| {
+        let lines = ["SMEMBERS {t}set", "ZRANGE {t}sorted 0 -1"];
+        lines.map(|line| client.call(line).ok().filter(|reply| reply.error().is_none()))
+    };
+    let before = left(&mut client);
+    cluster.kill(primary);
+    let after = until("the copy serves", PATIENCE, || {
+        let found = left(&mut cluster.client((primary + 1) % 3));
+        if found.contains(&None) { Err("no answer".to_owned()) } else { Ok(found) }
+    });
+    assert!(before == after, "the copy has removed the same ones");
+}
+
+#[test]
 fn one_that_would_cost_over_half_of_the_keys_is_refused_and_told_what_to_do() {
     let _alone = alone();
     let cluster = Cluster::start(1);

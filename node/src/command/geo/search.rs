@@ -319,7 +319,9 @@ impl Request {
 fn places_in(set: SortedSetRef<'_>, cell: Cell) -> impl Iterator<Item = (&[u8], Score)> {
     let (first, next) = (cell.first_score(), cell.next_score());
     let start = set.count_by_score(|score| score < first);
-    set.upwards(start).take_while(move |(_, score)| *score < next)
+    set.upwards(start)
+        .take_while(move |(_, score)| *score < next)
+        .map(|(member, score)| (member.bytes(), score))
 }
 
 /// How many places one of these commands looks at, at most, of the set of the key at an argument.

@@ -120,7 +120,9 @@ fn items(value: ValueRef<'_>) -> Result<(Vec<Bytes>, bool), Stop> {
     Ok(match value {
         ValueRef::List(list) => (list.iter().map(Box::from).collect(), false),
         ValueRef::Set(set) => (set.iter().map(|member| member.bytes().into()).collect(), true),
-        ValueRef::SortedSet(set) => (set.upwards(0).map(|(member, _)| Box::from(member)).collect(), false),
+        ValueRef::SortedSet(set) => {
+            (set.upwards(0).map(|(member, _)| Box::from(member.bytes())).collect(), false)
+        }
         _ => return Err(WRONG_TYPE.into()),
     })
 }

@@ -1,6 +1,7 @@
 //! Answers as redis-server 7.0.15 gives them.
 
 use crate::command::testing::Bench;
+use crate::replication::effect::Reach;
 
 const NOT_INT: &str = "-ERR value is not an integer or out of range|";
 
@@ -303,7 +304,7 @@ fn a_replica_that_is_in_step_is_told_names_in_place_of_values() {
         ["rpush k", "sadd k", "zadd k", "hset k", "xadd k *"].map(|command| format!("{command}{items}"));
     for make in makes.into_iter().chain([format!("set k {long}"), format!("setrange k 1 {long}")]) {
         let mut bench = Bench::new();
-        bench.may_refer = true;
+        bench.reach = Reach::Partition;
         for line in [&make, "expire k 100", "set old v"] {
             bench.words(line);
         }

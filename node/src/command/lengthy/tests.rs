@@ -19,7 +19,7 @@ fn is_lengthy(bench: &Bench, line: &str, is_followed: bool) -> bool {
     let (keyspace, spec) = (&bench.keyspace, resolve(args).unwrap());
     let names = &Names::new(&keyspace.databases, bench.database, false);
     let (reputation, now_ms) = (&Reputation::default(), bench.now_ms);
-    Prospect { spec, args, names, keyspace, reputation, now_ms, is_followed, may_refer: bench.may_refer }
+    Prospect { spec, args, names, keyspace, reputation, now_ms, is_followed, reach: bench.reach }
         .time(&source)
         >= LENGTHY
 }
@@ -101,7 +101,7 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
         ],
     );
     assert!(!is_lengthy(&bench, "rename h other", false), "without copies only a name changes");
-    bench.may_refer = true;
+    bench.reach = Reach::Partition;
     assert!(!is_lengthy(&bench, "rename h other", true), "nor more for copies that are in step");
     bench.now_ms += 100_000;
     assert_pairs(&bench, &[("hrandfield ending", "hrandfield h")]);
@@ -172,8 +172,17 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
         let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
         let names = &Names::new(&keyspace.databases, 0, false);
         let (spec, reputation) = (resolve(args).unwrap(), &reputation);
-        Prospect { spec, args, names, keyspace, reputation, now_ms: 0, is_followed: true, may_refer: false }
-            .time(&Source::none())
+        Prospect {
+            spec,
+            args,
+            names,
+            keyspace,
+            reputation,
+            now_ms: 0,
+            is_followed: true,
+            reach: Reach::Nothing,
+        }
+        .time(&Source::none())
             >= LENGTHY
     };
     assert!(is_lengthy(&["select 3", "sort s alpha", "incr n"]) && is_lengthy(&["select 3", "smembers s"]));

@@ -297,7 +297,7 @@ impl Operation {
         found.sort_unstable_by(|(one, score), (other, than)| (score, one).cmp(&(than, other)));
         let layout = Layout::of(reply, options.with_scores);
         layout.open(reply, found.len());
-        found.iter().for_each(|(member, score)| layout.member(reply, member, *score));
+        found.iter().for_each(|(member, score)| layout.member(reply, member.into(), *score));
     }
 
     /// The result, in no particular order.

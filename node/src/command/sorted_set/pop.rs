@@ -6,30 +6,28 @@ use std::ops::Range;
 
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
-use super::range::{owned, remove};
-use super::reply_score;
+use super::Layout;
+use super::range::walk;
 use crate::command::args::{integer, is, positive};
-use crate::command::{Call, SYNTAX_ERROR, Stop, blocking, reply_item};
+use crate::command::{Call, SYNTAX_ERROR, Stop, blocking};
 use crate::store::keyspace::Place;
-use crate::store::{Member, Score, SortedSet};
+use crate::store::picks::{Pick, Picks};
+use crate::store::{Classes, SortedSet, SortedSetRef};
 
 /// Which members are taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+enum End {
     /// Those with the lowest scores.
     Lowest,
     /// Those with the highest scores.
     Highest,
 }
 
-/// Members that were taken, with their scores.
-pub type Popped = Vec<(Member, Score)>;
-
 /// The first of these arguments that names a sorted set; none of those before it is a key of another type.
 ///
 /// # Errors
 /// At the first key of another type.
-pub fn first_that_is_there(call: &mut Call<'_>, keys: Range<usize>) -> Result<Option<usize>, Stop> {
+fn first_that_is_there(call: &mut Call<'_>, keys: Range<usize>) -> Result<Option<usize>, Stop> {
     for index in keys {
         if call.read_collection::<SortedSet>(call.place(index))?.is_some() {
             return Ok(Some(index));
@@ -38,30 +36,36 @@ pub fn first_that_is_there(call: &mut Call<'_>, keys: Range<usize>) -> Result<Op
     Ok(None)
 }
 
-/// Takes up to `count` members from one end of a sorted set, which may be missing.
-///
-/// # Errors
-/// For a key of another type.
-pub fn pop(call: &mut Call<'_>, place: Place<'_>, end: End, count: usize) -> Result<Popped, Stop> {
-    let Some(set) = call.read_collection::<SortedSet>(place)? else { return Ok(Vec::new()) };
-    let popped: Popped = match end {
-        End::Lowest => set.upwards(0).take(count).map(owned(set)).collect(),
-        End::Highest => set.downwards(set.len() - 1).take(count).map(owned(set)).collect(),
+/// Takes up to `count` members from one end of a sorted set, which may be missing, and writes each with its score.
+/// `open` writes what stands before so many of them.
+fn pop(
+    call: &mut Call<'_>,
+    place: Place<'_>,
+    end: End,
+    count: usize,
+    layout: Layout,
+    open: impl FnOnce(&mut ReplyWriter<'_>, usize),
+) -> Result<(), Stop> {
+    let (set, reply) = call.read_beside::<SortedSet>(place)?;
+    let count = set.map_or(0, SortedSetRef::len).min(count);
+    open(reply, count);
+    let Some(set) = set.filter(|_| count > 0) else { return Ok(()) };
+    let (pick, event) = match end {
+        End::Lowest => (Pick::Rank(0), "zpopmin"),
+        End::Highest => (Pick::Highest, "zpopmax"),
     };
-    let event = if end == End::Lowest { "zpopmin" } else { "zpopmax" };
-    remove(call, place, &popped, event)?;
-    Ok(popped)
-}
-
-/// Writes the members that were taken, each as a pair or one after the other; not the array around them.
-pub fn reply_popped(reply: &mut ReplyWriter<'_>, popped: &Popped, in_pairs: bool) {
-    for (member, score) in popped {
-        if in_pairs {
-            reply.array(2);
-        }
-        reply_item(reply, member.item());
-        reply_score(reply, *score);
+    // All of them: none has to be removed by itself.
+    if count == set.len() {
+        walk(set, 0..count, end == End::Highest)
+            .for_each(|(member, score)| layout.member(reply, member, score));
+        call.delete(place);
+    } else {
+        call.remove_picks(place, Picks { pick, count }, |reply, picked| {
+            layout.member(reply, picked.member.item(), picked.score.expect("it is of a sorted set"));
+        });
     }
+    call.notify_removal(Classes::SORTED_SET, event, place);
+    Ok(())
 }
 
 /// `ZPOPMIN key [count]`
@@ -81,11 +85,9 @@ fn pop_one_key(call: &mut Call<'_>, end: End) {
         }
         let count = call.args.get(2).map(positive).transpose()?;
         let place = call.place(1);
-        let popped = pop(call, place, end, count.unwrap_or(1))?;
         let in_pairs = count.is_some() && call.reply.version() == ProtocolVersion::Resp3;
-        call.reply.array(if in_pairs { popped.len() } else { 2 * popped.len() });
-        reply_popped(&mut call.reply, &popped, in_pairs);
-        Ok(())
+        let layout = Layout { with_scores: true, in_pairs };
+        pop(call, place, end, count.unwrap_or(1), layout, |reply, count| layout.open(reply, count))
     });
 }
 
@@ -108,11 +110,10 @@ fn pop_first_key(call: &mut Call<'_>, end: End) {
             return Ok(());
         };
         let place = call.place(index);
-        let popped = pop(call, place, end, 1)?;
-        call.reply.array(3);
-        call.reply.bulk(place.name());
-        reply_popped(&mut call.reply, &popped, false);
-        Ok(())
+        pop(call, place, end, 1, Layout { with_scores: true, in_pairs: false }, |reply, _| {
+            reply.array(3);
+            reply.bulk(place.name());
+        })
     });
 }
 
@@ -133,15 +134,16 @@ pub fn zmpop(call: &mut Call<'_>) {
 /// Takes from the first sorted set that is there, as told from argument `first` on.
 fn pop_several(call: &mut Call<'_>, first: usize) -> Result<(), Stop> {
     let (keys, end, count) = arguments(call, first)?;
-    match first_that_is_there(call, keys)? {
-        None => call.reply.null_array(),
-        Some(index) => {
-            let place = call.place(index);
-            let popped = pop(call, place, end, count)?;
-            reply_key_and_popped(call, index, &popped);
-        }
-    }
-    Ok(())
+    let Some(index) = first_that_is_there(call, keys)? else {
+        call.reply.null_array();
+        return Ok(());
+    };
+    let (place, key) = (call.place(index), call.arg(index));
+    pop(call, place, end, count, Layout { with_scores: true, in_pairs: true }, |reply, count| {
+        reply.array(2);
+        reply.bulk(key);
+        reply.array(count);
+    })
 }
 
 /// What `ZMPOP` and `BZMPOP` are told from their number of keys on, which is argument `first`: the keys, the end and
@@ -149,7 +151,7 @@ fn pop_several(call: &mut Call<'_>, first: usize) -> Result<(), Stop> {
 ///
 /// # Errors
 /// With Redis' texts.
-pub fn arguments(call: &Call<'_>, first: usize) -> Result<(Range<usize>, End, usize), Stop> {
+fn arguments(call: &Call<'_>, first: usize) -> Result<(Range<usize>, End, usize), Stop> {
     let at_least_one = |text: &[u8]| integer(text).ok().filter(|&number| number > 0);
     let keys = at_least_one(call.arg(first)).ok_or("ERR numkeys should be greater than 0")?;
     let from = first + 1;
@@ -171,13 +173,4 @@ pub fn arguments(call: &Call<'_>, first: usize) -> Result<(Range<usize>, End, us
         _ => return Err(SYNTAX_ERROR.into()),
     };
     Ok((from..to, end, count))
-}
-
-/// The answer of `ZMPOP` and `BZMPOP`: the key at argument `index`, and what was taken from it.
-pub fn reply_key_and_popped(call: &mut Call<'_>, index: usize, popped: &Popped) {
-    let key = call.arg(index);
-    call.reply.array(2);
-    call.reply.bulk(key);
-    call.reply.array(popped.len());
-    reply_popped(&mut call.reply, popped, true);
 }

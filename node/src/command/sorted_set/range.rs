@@ -10,9 +10,9 @@ use super::bounds::{Bounds, By};
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::keyspace::Place;
+use crate::store::picks::{Pick, Picks};
 use crate::store::{
-    Change, Classes, Collection, Member, Score, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef,
-    collection,
+    Classes, Collection, Item, Score, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef,
 };
 
 /// What a command of this kind fixes; `None` where its options say it.
@@ -161,7 +161,11 @@ fn answer(call: &mut Call<'_>, id: CommandId) {
 }
 
 /// The members of a range, in either direction.
-fn walk(set: SortedSetRef<'_>, ranks: Range<usize>, downwards: bool) -> impl Iterator<Item = (&[u8], Score)> {
+pub(super) fn walk(
+    set: SortedSetRef<'_>,
+    ranks: Range<usize>,
+    downwards: bool,
+) -> impl Iterator<Item = (Item<'_>, Score)> {
     let up = (!downwards).then(|| set.upwards(ranks.start));
     let down = downwards.then(|| set.downwards(ranks.end.saturating_sub(1)));
     up.into_iter().flatten().chain(down.into_iter().flatten()).take(ranks.len())
@@ -173,9 +177,12 @@ pub fn zrangestore(call: &mut Call<'_>) {
         let request = Request::parse(&call.args, CommandId::ZRangeStore)?;
         let source = call.place(2);
         let set = call.read_collection::<SortedSet>(source)?;
-        let found = set.map(|set| walk(set, request.ranks(set), false).collect::<SortedSet>());
+        let mut found = SortedSet::default();
+        for (member, score) in set.into_iter().flat_map(|set| walk(set, request.ranks(set), false)) {
+            found.apply(&SortedSetChange::Put { member, score });
+        }
         let target = call.place(1);
-        store(call, target, found.unwrap_or_default(), "zrangestore");
+        store(call, target, found, "zrangestore");
         Ok(())
     });
 }
@@ -239,39 +246,18 @@ fn remove_range(call: &mut Call<'_>, by: By, event: &'static str) {
         let bounds = Bounds::parse(by, call.arg(2), call.arg(3))?;
         let place = call.place(1);
         let set = call.read_collection::<SortedSet>(place)?;
-        let removed = set.map(|set| walk(set, bounds.ranks(set, false), false).map(owned(set)).collect());
-        let removed: Vec<_> = removed.unwrap_or_default();
-        remove(call, place, &removed, event)?;
-        call.reply.integer(removed.len() as i64);
+        let (ranks, len) = set.map_or((0..0, 0), |set| (bounds.ranks(set, false), set.len()));
+        let count = ranks.len();
+        if count > 0 {
+            // All of them: none has to be removed by itself.
+            if count == len {
+                call.delete(place);
+            } else {
+                call.remove_picks(place, Picks { pick: Pick::Rank(ranks.start), count }, |_, _| {});
+            }
+            call.notify_removal(Classes::SORTED_SET, event, place);
+        }
+        call.reply.integer(count as i64);
         Ok(())
     });
-}
-
-/// What makes a member of this set, with its score, outlast its removal.
-pub(super) fn owned(set: SortedSetRef<'_>) -> impl Fn((&[u8], Score)) -> (Member, Score) {
-    move |(member, score)| (set.to_member(member), score)
-}
-
-/// Removes members, each of which is there and named once.
-pub(super) fn remove(
-    call: &mut Call<'_>,
-    place: Place<'_>,
-    members: &[(Member, Score)],
-    event: &'static str,
-) -> Result<(), Stop> {
-    if members.is_empty() {
-        return Ok(());
-    }
-    // All of them: one effect instead of one for each.
-    if call.read_collection::<SortedSet>(place)?.is_some_and(|set| set.len() == members.len()) {
-        call.delete(place);
-    } else {
-        call.edit(place, collection::Kind::SortedSet, |set| {
-            for (member, _) in members {
-                set.change(Change::SortedSet(SortedSetChange::Remove { member: member.item() }));
-            }
-        });
-    }
-    call.notify_removal(Classes::SORTED_SET, event, place);
-    Ok(())
 }

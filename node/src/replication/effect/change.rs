@@ -17,6 +17,8 @@
 //!        | 10 group ids                                 acknowledge
 //! set    = 1 member | 2 member                          add, remove
 //! sorted set = 1 member score | 2 member                put, remove      score = 8 bytes, little-endian, not NaN
+//!
+//! picks  = 1 rank count | 2 count | 3 seed count           from a rank, the highest, drawn; varints
 //! ```
 
 use bytes::{BufMut, BytesMut};
@@ -24,6 +26,7 @@ use bytes::{BufMut, BytesMut};
 use super::EffectError;
 use super::codec::{put_bytes, put_varint, take_byte, take_bytes, take_length, take_varint};
 use super::stream;
+use crate::store::picks::{Pick, Picks};
 use crate::store::{Change, HashChange, Kind, ListChange, Score, SetChange, SortedSetChange};
 
 const HASH_SET: u8 = 1;
@@ -43,6 +46,10 @@ const LIST_SET: u8 = 5;
 const LIST_INSERT: u8 = 6;
 const LIST_REMOVE_FROM_FRONT: u8 = 7;
 const LIST_REMOVE_FROM_BACK: u8 = 8;
+
+const PICK_RANK: u8 = 1;
+const PICK_HIGHEST: u8 = 2;
+const PICK_DRAWN: u8 = 3;
 
 /// Appends a change. What it brings to its collection, or the member that it is about, may be long and is left to `put_item`.
 pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl FnMut(&mut BytesMut, &[u8])) {
@@ -183,4 +190,24 @@ fn take_sorted_set<'a>(what: u8, input: &mut &'a [u8]) -> Result<SortedSetChange
         SORTED_SET_REMOVE => Ok(SortedSetChange::Remove { member }),
         _ => Err(EffectError::Malformed),
     }
+}
+
+pub(super) fn put_picks(out: &mut BytesMut, Picks { pick, count }: Picks) {
+    let (what, number) = match pick {
+        Pick::Rank(rank) => (PICK_RANK, Some(rank as u64)),
+        Pick::Highest => (PICK_HIGHEST, None),
+        Pick::Drawn(seed) => (PICK_DRAWN, Some(seed)),
+    };
+    out.put_u8(what);
+    number.into_iter().chain([count as u64]).for_each(|number| put_varint(out, number));
+}
+
+pub(super) fn take_picks(input: &mut &[u8]) -> Result<Picks, EffectError> {
+    let pick = match take_byte(input)? {
+        PICK_RANK => Pick::Rank(take_length(input)?),
+        PICK_HIGHEST => Pick::Highest,
+        PICK_DRAWN => Pick::Drawn(take_varint(input)?),
+        _ => return Err(EffectError::Malformed),
+    };
+    Ok(Picks { pick, count: take_length(input)? })
 }

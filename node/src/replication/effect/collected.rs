@@ -3,18 +3,25 @@
 //! For: what a command hands to replication: bytes, count, and what was removed.
 
 use bytes::Bytes;
+use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::{HELD_BYTES_MIN, Mark, Rope};
 use smallvec::SmallVec;
 
-use super::Effect;
+use super::{Effect, Reach};
 use crate::store::garbage::Garbage;
 use crate::store::keyspace::Place;
+use crate::store::picks::Picks;
 use crate::store::position::HashRange;
 use crate::store::{Change, Classes, HashPosition, Notices, Source, ValueRef};
 
 /// Room for so many bytes of effects, and for so many of them, is kept for the next command.
 const KEPT_BYTES: usize = 16 << 10;
 const KEPT_ITEMS: usize = 512;
+
+/// From so many effects on, or so many bytes of them, members that are removed are not named. Such a command is lengthy, or
+/// large, and takes the large lane anyway.
+const NAMING_ITEMS_MAX: usize = 8192;
+const NAMING_BYTES_MAX: usize = PIECE_BYTES;
 
 /// Where one collected effect ends, and whom it is about.
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +41,10 @@ pub struct Effects {
     garbage: Garbage,
     /// The command is lengthy, so applying them may be.
     pub are_lengthy: bool,
-    /// All who get them understand an [`Effect::Carried`].
-    pub may_refer: bool,
+    /// One of them is an [`Effect::Removed`].
+    has_picks: bool,
+    /// What they may refer to.
+    pub reach: Reach,
     /// What is told to those who listen to events of keys.
     pub notices: Notices,
 }
@@ -64,7 +73,7 @@ impl Effects {
     pub fn begin(&mut self, recording: bool, is_tracked: bool) {
         self.clear();
         (self.recording, self.read_only, self.are_lengthy) = (recording, false, false);
-        self.may_refer = false;
+        self.reach = Reach::Nothing;
         self.notices.track(is_tracked);
     }
 
@@ -84,6 +93,12 @@ impl Effects {
     #[must_use]
     pub fn count(&self) -> usize {
         self.items.len()
+    }
+
+    /// May applying them take long, however short they are?
+    #[must_use]
+    pub fn may_take_long(&self) -> bool {
+        self.are_lengthy || self.has_picks
     }
 
     /// The bytes of all effects, one after the other; empty unless recording.
@@ -111,6 +126,7 @@ impl Effects {
     pub fn clear(&mut self) {
         self.rope.clear();
         self.items.clear();
+        self.has_picks = false;
         self.notices.clear();
     }
 
@@ -191,6 +207,19 @@ impl Effects {
     /// The same, where its strings may be parts of `source`.
     pub fn change_from(&mut self, place: Place<'_>, change: Change<'_>, source: &Source) {
         self.push_held(place, |out| Effect::encode_change(place.key, &change, source, out));
+    }
+
+    /// Is a member that is removed to be named? If not, [`Self::removed`] tells of it and of those that follow.
+    #[must_use]
+    pub fn takes_name(&self, member: &[u8]) -> bool {
+        self.reach == Reach::Nothing
+            || self.count() < NAMING_ITEMS_MAX && self.rope.len() + member.len() < NAMING_BYTES_MAX
+    }
+
+    /// These members are gone. A copy takes that for lengthy, however few they are.
+    pub fn removed(&mut self, place: Place<'_>, picks: Picks) {
+        self.has_picks = true;
+        self.push(Some(place.position), &Effect::Removed { key: place.key, picks });
     }
 
     /// The key has this deadline now.

@@ -1,30 +1,31 @@
 //! Effects: what a write did, as replicas are told.
 //!
-//! For: encoding, decoding and collecting them. An effect is about one key (or all), with the outcome in
-//! full and deadlines in absolute time, so that applying it needs no clock and no chance.
-//! Only [`Effect::Carried`] names a second key.
+//! For: encoding, decoding and collecting them. An effect is about one key (or all), and leaves nothing open: deadlines
+//! are absolute and chance is settled, so applying it needs no clock. Two of them refer to more of what a copy has than
+//! a name ([`Reach`]); only [`Effect::Carried`] names a second key.
 //! Not here: who gets them and when (`primary`), applying them (`store::Keyspace::apply`).
 //!
 //! ```text
 //! effect   = 1 key value | 2 key value deadline | 3 key | 4 key deadline | 5 key | 6 key bytes
 //!          | 7 key offset bytes | 8 | 9 key state | 10 key state deadline | 11 key change
 //!          | 12 key node booth number | 13 room | 14 key | 15 key deadline
-//!          | 16 room from until | 17 key other | 18 key other
+//!          | 16 room from until | 17 key other | 18 key other | 19 key picks
 //!            set           set until               delete  deadline         persist append
 //!            overwrite            clear  a collection, the same until       a change inside one
 //!            a command that waited was served        clear one database
 //!                                                    has come in parts, the same until
 //!                                        clear a part of one database, in hash order
-//!                                 moved, copied from another key
+//!                                 moved, copied from another key   members are gone
 //! key, bytes = varint length, bytes      deadline, offset = varint
 //! value    = 1 zigzag varint | 2 bytes | 3 bytes                        integer, string, raw string
-//! state, change: see `state`, `change`
+//! state: see `state`      change, picks: see `change`
 //! ```
 //! New types of values get new type bytes; a node that meets one it does not know refuses the frame.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use korum_protocol::rope::Rope;
 
+use crate::store::picks::Picks;
 use crate::store::position::{HashPosition, HashRange};
 use crate::store::served::Token;
 use crate::store::{Change, Item, Source, ValueRef};
@@ -61,9 +62,30 @@ const PARTED_UNTIL: u8 = 15;
 const CLEAR_PART: u8 = 16;
 const MOVED: u8 = 17;
 const COPIED: u8 = 18;
+const REMOVED: u8 = 19;
 
-/// The first version of the peer protocol that knows [`Effect::Carried`].
-pub(super) const CARRIED_SINCE: u8 = 16;
+/// The first version of the peer protocol that knows effects with a [`Reach`].
+pub(super) const REACH_SINCE: u8 = 16;
+
+/// What effects may refer to, since all who get them have it and understand them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Reach {
+    /// Everything is spelled out.
+    #[default]
+    Nothing,
+    /// The value of their own key: [`Effect::Removed`].
+    Key,
+    /// Other keys too: [`Effect::Carried`].
+    Partition,
+}
+
+impl Reach {
+    /// May the name of a key stand in place of its value?
+    #[must_use]
+    pub fn covers_other_keys(self) -> bool {
+        self == Self::Partition
+    }
+}
 
 /// What happened to one key, or to all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,6 +131,13 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// What happened.
         change: Change<'a>,
+    },
+    /// Members of the set or sorted set of a key are gone, and the key with the last one.
+    Removed {
+        /// The key.
+        key: &'a [u8],
+        /// Which.
+        picks: Picks,
     },
     /// The key is gone.
     Delete {
@@ -221,6 +250,10 @@ impl<'a> Effect<'a> {
                 put_key(out, CHANGE, key);
                 change::put(out, &change, put_bytes);
             }
+            Self::Removed { key, picks } => {
+                put_key(out, REMOVED, key);
+                change::put_picks(out, picks);
+            }
             Self::Delete { key } => put_key(out, DELETE, key),
             Self::Deadline { key, deadline_ms: None } => put_key(out, PERSIST, key),
             Self::Deadline { key, deadline_ms: Some(deadline) } => {
@@ -318,7 +351,7 @@ impl<'a> Effect<'a> {
             let until = HashPosition::new(take_varint(input)?);
             return Ok(Self::ClearPart { room, range: HashRange { from, until } });
         }
-        if !(SET..=COPIED).contains(&kind) {
+        if !(SET..=REMOVED).contains(&kind) {
             return Err(EffectError::UnknownEffect(kind));
         }
         let key = take_bytes(input)?;
@@ -341,6 +374,7 @@ impl<'a> Effect<'a> {
             PARTED_UNTIL => Self::Parted { key, deadline_ms: Some(take_varint(input)?) },
             MOVED | COPIED => Self::Carried { key, from: take_bytes(input)?, stays: kind == COPIED },
             CHANGE => Self::Change { key, change: change::take(input)? },
+            REMOVED => Self::Removed { key, picks: change::take_picks(input)? },
             SERVED => {
                 let (node, booth) = (take_varint(input)?, take_varint(input)?);
                 Self::Served { key, token: Token { node, booth, number: take_varint(input)? } }
@@ -361,6 +395,7 @@ impl<'a> Effect<'a> {
             | Self::Parted { key, .. }
             | Self::Carried { key, .. }
             | Self::Change { key, .. }
+            | Self::Removed { key, .. }
             | Self::Delete { key }
             | Self::Deadline { key, .. }
             | Self::Append { key, .. }
@@ -381,6 +416,7 @@ fn put_deadline(out: &mut BytesMut, deadline_ms: Option<u64>) {
 pub(super) mod tests {
     use super::*;
     use crate::store::keyspace::Place;
+    use crate::store::picks::Pick;
     use crate::store::{HashChange, ListChange, Score, SetChange, SortedSetChange, StringRef};
     use proptest::prelude::*;
 
@@ -394,6 +430,7 @@ pub(super) mod tests {
         let value = |string| Effect::Set { key, value: ValueRef::String(string), deadline_ms: deadline };
         let index = number.unsigned_abs() as usize;
         let list = |change| Effect::Change { key, change: Change::List(change) };
+        let removed = |pick| Effect::Removed { key, picks: Picks { pick, count: index / 2 } };
         let score = Score::new(number as f64).unwrap();
         vec![
             value(StringRef::Integer(number)),
@@ -437,6 +474,9 @@ pub(super) mod tests {
             },
             Effect::Carried { key, from: bytes, stays: false },
             Effect::Carried { key, from: bytes, stays: true },
+            removed(Pick::Rank(index)),
+            removed(Pick::Highest),
+            removed(Pick::Drawn(number as u64)),
         ]
     }
 

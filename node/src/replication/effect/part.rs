@@ -97,7 +97,7 @@ pub fn put_part(
             (Kind::Set, items.fill(members, budget_bytes, Items::put), set.len())
         }
         ValueRef::SortedSet(set) => {
-            let members = (start..).map_while(|index| set.table_item(index));
+            let members = (start..).map_while(|index| set.item(index));
             let count = items.fill(members, budget_bytes, |items, (member, score)| {
                 items.put(member);
                 items.put(&score.to_bytes());

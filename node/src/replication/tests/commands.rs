@@ -4,9 +4,10 @@ use super::world::{
     CLIENTS, GUESTS, KEYS, LARGE, Operation, PARTITION, QUEUES, Sim, check_services, collection, content, id,
     name, service, value_of,
 };
-use crate::replication::effect::{Effect, Effects};
+use crate::replication::effect::{Effect, Effects, Reach};
 use crate::replication::primary::{Admission, Settlement, Waits};
 use crate::store::edits::Edit;
+use crate::store::picks::{Pick, Picks};
 use crate::store::{Change, Garbage, Kind, SetChange, Source, StringRef, ValueRef};
 use rand::RngExt;
 
@@ -45,7 +46,7 @@ impl Sim {
                     keyspace.apply(&effect, &Source::none(), &mut Garbage::default());
                     effects.set(keyspace.place(&guest), value, None);
                 }
-                2 if primary.may_refer() => {
+                2 if primary.reach().covers_other_keys() => {
                     let other = name(KEYS + self.next_value % GUESTS);
                     let stays = other == guest || !keyspace.contains(&other);
                     let effect =
@@ -84,6 +85,17 @@ impl Sim {
                     keyspace.apply(&effect, &Source::none(), &mut Garbage::default());
                     effects.push(Some(position), &effect);
                 });
+            }
+            let pick =
+                [Pick::Rank(item.into()), Pick::Highest, Pick::Drawn(self.next_value)][usize::from(what) % 3];
+            if what < 64 && pick.kind() == kind && primary.reach() >= Reach::Key {
+                let picks = Picks { pick, count: 2 };
+                keyspace.apply(
+                    &Effect::Removed { key: &key, picks },
+                    &Source::none(),
+                    &mut Garbage::default(),
+                );
+                effects.removed(keyspace.place(&key), picks);
             }
             if what == 255 {
                 keyspace.apply(&Effect::Delete { key: &key }, &Source::none(), &mut Garbage::default());

@@ -16,7 +16,9 @@ use crate::replication::link::{Lane, Link};
 use crate::replication::primary::{Piece, Sent, Waits};
 use crate::replication::transition::{LinkBook, Me, transition};
 use crate::store::served::Token;
-use crate::store::{HashPosition, HashRange, Keyspace, Kind, Partition, StringRef, Value, ValueRef};
+use crate::store::{
+    Collection, HashPosition, HashRange, Keyspace, Kind, Partition, Set, SetRef, StringRef, Value, ValueRef,
+};
 
 pub(super) const NODES: usize = 4;
 pub(super) const KEYS: u64 = 5;
@@ -161,6 +163,8 @@ pub(super) struct Content {
     values: Vec<u64>,
     /// Whatever is kept at each other key.
     others: Vec<Option<Value>>,
+    /// The members of the set among them, in the order by which they are drawn.
+    order: Vec<Vec<u8>>,
     /// Place, client and number of what was served.
     services: Vec<(HashPosition, u64, u64)>,
 }
@@ -180,7 +184,9 @@ pub(super) fn content(keyspace: &Keyspace) -> Content {
         services.map(|service| (service.place, service.token.booth, service.token.number)).collect();
     services.sort_unstable();
     let values = (0..KEYS + GUESTS).map(|key| value_of(keyspace, key)).collect();
-    Content { values, others, services }
+    let set = keyspace.peek(&collection(Kind::Set), 0).and_then(|entry| Set::of(entry.value()));
+    let order = set.into_iter().flat_map(SetRef::iter).map(|member| member.bytes().into_owned()).collect();
+    Content { values, others, order, services }
 }
 
 /// The key of a queue, a client that waits there, and the command of it that was served.

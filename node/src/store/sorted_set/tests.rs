@@ -27,13 +27,13 @@ impl Model {
     fn compare(&self, set: SortedSetRef<'_>) -> Result<(), TestCaseError> {
         let order: Vec<(&[u8], Score)> =
             self.order.iter().map(|(score, member)| (&member[..], *score)).collect();
-        prop_assert!(set.upwards(0).eq(order.iter().copied()));
+        prop_assert!(set.upwards(0).eq(order.iter().copied().map(plain)));
         let step = (order.len() / 5).max(1);
         for (rank, (member, score)) in order.iter().enumerate().step_by(step) {
             prop_assert_eq!(set.rank(member), Some(rank));
             prop_assert_eq!(set.score(member), Some(*score));
-            prop_assert!(set.upwards(rank).eq(order[rank..].iter().copied()));
-            prop_assert!(set.downwards(rank).eq(order[..=rank].iter().rev().copied()));
+            prop_assert!(set.upwards(rank).eq(order[rank..].iter().copied().map(plain)));
+            prop_assert!(set.downwards(rank).eq(order[..=rank].iter().rev().copied().map(plain)));
             let below = order.iter().filter(|(_, other)| other < score).count();
             prop_assert_eq!(set.count_by_score(|other| other < *score), below);
         }

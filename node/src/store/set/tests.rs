@@ -1,0 +1,71 @@
+//! Sets, against a model.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use proptest::prelude::*;
+
+/// Members of which the first kind are integers, the second short texts, the third long ones.
+fn member(kind: u8, number: u16) -> Vec<u8> {
+    match kind {
+        0 => number.to_string().into_bytes(),
+        1 => format!("m{number}").into_bytes(),
+        _ => format!("m{number}").repeat(30).into_bytes(),
+    }
+}
+
+proptest! {
+    #[test]
+    fn it_behaves_like_a_set(
+        steps in proptest::collection::vec((0..5u8, 0..3u8, 0..700u16), 1..1500),
+        kinds in 1..4u8,
+    ) {
+        let (mut set, mut model) = (Set::default(), BTreeSet::new());
+        for (what, kind, number) in steps {
+            let member = member(kind % kinds, number);
+            if what == 0 {
+                set.apply(&SetChange::Remove { member: Item::Plain(&member) });
+                model.remove(&member);
+            } else {
+                set.apply(&SetChange::Add { member: Item::Plain(&member) });
+                model.insert(member.clone());
+            }
+            prop_assert_eq!(set.view().contains(&member), model.contains(&member));
+            prop_assert_eq!(set.view().len(), model.len());
+        }
+        let found: BTreeSet<_> = set.view().iter().map(|member| member.bytes().into_owned()).collect();
+        prop_assert_eq!(&found, &model);
+        prop_assert!(set.view().iter().enumerate().all(|(at, member)| set.view().nth(at) == Some(member)));
+        prop_assert_eq!(set.view().iter().collect::<Set>(), set.clone());
+        if let Form::Table(table) = set.0 {
+            prop_assert_eq!(table.texts, model.iter().map(Vec::len).collect());
+        }
+    }
+}
+
+#[test]
+fn encodings_are_those_of_redis() {
+    let mut set = Set::default();
+    (0..512).for_each(|number: u16| set.add(number.to_string().as_bytes()));
+    assert_eq!(set.view().encoding(), "intset");
+    set.add(b"-1");
+    assert_eq!(set.view().encoding(), "hashtable");
+
+    let mut set: Set = (0..127).map(StringRef::Integer).collect();
+    set.add(b"x");
+    assert_eq!(set.view().encoding(), "listpack");
+    set.add(b"x");
+    assert_eq!(set.view().encoding(), "listpack");
+    set.add(b"y");
+    assert_eq!((set.view().encoding(), set.view().len()), ("hashtable", 129));
+
+    let mut set: Set = (0..128).map(StringRef::Integer).collect();
+    set.add(b"x");
+    assert_eq!(set.view().encoding(), "hashtable");
+
+    let mut set = Set::default();
+    set.add(&[b'x'; 64]);
+    assert_eq!(set.view().encoding(), "listpack");
+    set.add(&[b'x'; 65]);
+    assert_eq!(set.view().encoding(), "hashtable");
+}
