@@ -1,5 +1,6 @@
 //! Drives commands directly, one keyspace and a clock that stands still unless told.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use super::{Call, Looks, Names};
 use crate::dispatch::execute;
 use crate::env::random::Random;
 use crate::replication::effect::{Effect, Effects, Reach};
-use crate::store::{Classes, Collection, Garbage, Keyspace, Notice, Set, SetRef, Source};
+use crate::store::{Classes, Collection, Garbage, Keyspace, Notice, Set, SetRef, Source, StringRef};
 
 /// The moment at which tests begin, Unix ms.
 pub const NOW_MS: u64 = 1_700_000_000_000;
@@ -119,12 +120,7 @@ impl Bench {
             all.iter().map(|e| (e.key().to_vec(), e.value().to_value(), e.deadline_ms())).collect()
         };
         assert_eq!(state(&self.keyspace), state(&self.replica), "the replica follows");
-        let order = |keyspace: &Keyspace| -> Vec<_> {
-            let all = keyspace.scan(Default::default(), usize::MAX).entries;
-            let sets = all.iter().filter_map(|entry| Set::of(entry.value()));
-            sets.flat_map(SetRef::iter).map(|member| member.bytes().into_owned()).collect()
-        };
-        assert!(order(&self.keyspace) == order(&self.replica), "members are drawn by their order");
+        assert!(members(&self.keyspace).eq(members(&self.replica)), "members are drawn by their order");
         out.into_bytes().to_vec()
     }
 
@@ -140,6 +136,12 @@ impl Bench {
             assert_eq!(self.words(line), *answer, "{line}");
         }
     }
+}
+
+/// Of all sets, in their order.
+fn members(keyspace: &Keyspace) -> impl Iterator<Item = Cow<'_, [u8]>> {
+    let all = keyspace.scan(Default::default(), usize::MAX).entries;
+    all.into_iter().filter_map(|entry| Set::of(entry.value())).flat_map(SetRef::iter).map(StringRef::bytes)
 }
 
 /// The command, or the subcommand, of this whole name.
