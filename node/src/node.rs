@@ -46,6 +46,7 @@ use crate::saved::Left;
 use crate::script::Scripts;
 use crate::script::cache::Kind;
 use crate::store::limit::Limit;
+use crate::store::parts::Budget;
 use crate::store::{Databases, Garbage, Janitor, Partition, Store};
 
 /// A running node.
@@ -465,18 +466,17 @@ impl Node {
         }
     }
 
+    /// How much is held at a time for a copy that this node streams.
+    pub fn stream_budget(&self) -> Budget {
+        Budget::of_chunks(self.config().rebalance.chunk_bytes).within(self.live.maxmemory())
+    }
+
     fn catch_up(&self, partition: &mut Partition, link: &Arc<Link>, answer: Compared) {
         let (id, Partition { role, keyspace, history, .. }) = (answer.partition, partition);
         let Some(primary) = role.primary_mut().filter(|primary| primary.era == answer.era) else { return };
         if primary.compared(link.peer, link, answer)
-            && let Some(sent) = primary.catch_up(
-                id,
-                history,
-                keyspace,
-                link.peer,
-                self.config().rebalance.chunk_bytes,
-                |_| true,
-            )
+            && let Some(sent) =
+                primary.catch_up(id, history, keyspace, link.peer, self.stream_budget(), |_| true)
         {
             self.count_sent(&sent);
             if primary.copies.iter().any(|copy| copy.is_catching_up()) {

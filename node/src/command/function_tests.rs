@@ -11,6 +11,7 @@ use rand::SeedableRng;
 
 use super::super::unit::request_with;
 use super::{change, dump, fcall, fcall_ro, libraries, list, nested, stats};
+use crate::command::Allowance;
 use crate::command::{Call, Looks, Names, partition};
 use crate::env::Tick;
 use crate::env::random::Random;
@@ -61,6 +62,7 @@ impl Room {
                 now_ms: 1_700_000_000_000,
                 is_full: false,
                 growth_max: u64::MAX,
+                allowance: Allowance::ANY,
                 random: &mut self.random,
                 effects: &mut effects,
                 looks: &mut Looks::default(),

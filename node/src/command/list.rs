@@ -4,6 +4,7 @@
 //! Not here: how a list is kept (`store::list`).
 //! Next: `position` searches, `transfer` takes items from one list to another, or from one of several.
 
+use super::allowance::AROUND_BYTES;
 use super::args::{integer, is, wrong_number};
 use super::{Call, SYNTAX_ERROR, Stop, reply_item, reply_items};
 use crate::store::keyspace::Place;
@@ -65,6 +66,12 @@ impl End {
     /// The event of taking items from here.
     fn popped(self) -> &'static str {
         if self == Self::Front { "lpop" } else { "rpop" }
+    }
+
+    /// All items, from this end on.
+    fn items(self, list: ListRef<'_>) -> impl Iterator<Item = Item<'_>> {
+        let mut items = list.items();
+        std::iter::from_fn(move || if self == Self::Front { items.next() } else { items.next_back() })
     }
 
     fn item(self, list: ListRef<'_>) -> Option<Item<'_>> {
@@ -158,13 +165,12 @@ fn not_negative(text: &[u8]) -> Result<usize, Stop> {
 
 /// Answers up to `count` items from an end of a list that is there, and removes them.
 fn take_out(call: &mut Call<'_>, place: Place<'_>, end: End, count: usize) -> Result<(), Stop> {
+    let allowance = call.allowance;
     let (list, reply) = call.read_beside::<List>(place)?;
     let Some(list) = list else { return Ok(()) };
     let count = count.min(list.len());
-    match end {
-        End::Front => reply_items(reply, count, list.items())?,
-        End::Back => reply_items(reply, count, list.items().rev())?,
-    }
+    allowance.admit(reply, end.items(list).take(count), AROUND_BYTES)?;
+    reply_items(reply, count, end.items(list))?;
     if count == list.len() {
         // Not piece by piece: what is large is dropped where nobody waits.
         call.delete(place);

@@ -13,7 +13,7 @@ use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use crate::env::random::Random;
-use crate::replication::effect::{Effect, Effects};
+use crate::replication::effect::{Effect, Effects, Reach};
 use crate::script::Scripts;
 use crate::store::keyspace::{Keyspace, Place, seconds};
 use crate::store::{
@@ -21,6 +21,7 @@ use crate::store::{
     ValueRef,
 };
 
+pub mod allowance;
 pub mod args;
 pub mod looks;
 pub mod names;
@@ -81,6 +82,7 @@ pub(crate) mod testing;
 
 use later::Reading;
 
+pub use allowance::Allowance;
 pub use later::Later;
 pub use lengthy::{LENGTHY, LENGTHY_BYTES, Prospect, kept_places, search_nanos};
 pub use looks::Looks;
@@ -100,6 +102,8 @@ pub struct Call<'a> {
     pub is_full: bool,
     /// Bytes by which a script may make strings grow ([`growth`]): no room can be made while it runs.
     pub growth_max: u64,
+    /// How long the answer of a pop may be.
+    pub allowance: Allowance,
     /// The worker's source of chance.
     pub random: &'a mut Random,
     /// Where what was changed is recorded.
@@ -139,6 +143,7 @@ impl<'a> Call<'a> {
             now_ms: self.now_ms,
             is_full: self.is_full,
             growth_max: self.growth_max,
+            allowance: self.allowance,
             random: self.random,
             effects: self.effects,
             looks: self.looks,
@@ -235,9 +240,12 @@ impl<'a> Call<'a> {
     /// only told the two names, if they can do with that.
     fn carry(&mut self, source: Place<'_>, target: Place<'_>, stays: bool) -> Result<(), Stop> {
         let entry = self.keyspace.peek(source.key, 0).expect("the caller has seen it");
-        // A small one takes new memory there, for which a replica's credit has to see its bytes.
-        let refers =
-            self.effects.reach.covers_other_keys() && (!stays || entry.heap_bytes() >= HELD_BYTES_MIN);
+        let refers = if entry.heap_bytes() >= HELD_BYTES_MIN {
+            self.effects.reach.covers_other_keys()
+        } else {
+            // A copy of a small one takes new memory there, for which a replica's credit has to see its bytes.
+            self.effects.reach == Reach::Partition && !stays
+        };
         if !refers {
             self.fits(entry.value())?;
         }
@@ -287,7 +295,7 @@ impl<'a> Call<'a> {
         let (effects, source, mut garbage) = (&mut *self.effects, self.source, Garbage::default());
         self.keyspace.tick(seconds(self.now_ms));
         let result = self.keyspace.open_collection(place, kind, &mut garbage, |open| {
-            edit(&mut Edit { open, effects, source, place, is_new })
+            edit(&mut Edit { open, effects, reply: self.reply.reborrow(), source, place, is_new })
         });
         self.effects.garbage_mut().absorb(&mut garbage);
         result
@@ -338,6 +346,7 @@ impl<'a> Call<'a> {
 struct Edit<'e, 'o> {
     open: &'e mut Open<'o>,
     effects: &'e mut Effects,
+    reply: ReplyWriter<'e>,
     source: &'e Source,
     place: Place<'e>,
     is_new: bool,
@@ -350,13 +359,18 @@ impl Edit<'_, '_> {
     }
 
     fn change(&mut self, change: Change<'_>) {
+        change.held(self.source, |change| {
+            self.apply(&change);
+            self.effects.change_from(self.place, change, self.source);
+        });
+    }
+
+    /// The same, where the caller notes the effect.
+    fn apply(&mut self, change: &Change<'_>) {
         if std::mem::take(&mut self.is_new) {
             self.effects.notices.add(Classes::NEW, "new", self.place.key);
         }
-        change.held(self.source, |change| {
-            self.open.change(&change);
-            self.effects.change_from(self.place, change, self.source);
-        });
+        self.open.change(change);
     }
 }
 

@@ -1,14 +1,14 @@
 //! Removing members by where they stand.
 //!
-//! For: `SPOP`, `ZPOPMIN`, `ZREMRANGEBYRANK` and kin: what their copies are told.
-//! Not here: finding and removing the members (`store::picks`).
+//! For: `SPOP`, `ZPOPMIN`, `ZREMRANGEBYRANK` and kin, and long members of `SREM` and `ZREM`: what their copies are told.
+//! Not here: finding and removing the members (`store::picks`), whether their answer fits (`allowance`).
 
 use korum_protocol::resp::ReplyWriter;
 
-use super::Call;
-use crate::store::Garbage;
-use crate::store::keyspace::{Place, seconds};
-use crate::store::picks::{Picked, Picks};
+use super::{Call, Edit};
+use crate::store::Change;
+use crate::store::keyspace::Place;
+use crate::store::picks::{Pick, Picked, Picks};
 
 impl Call<'_> {
     /// Removes members of the collection of a key, which the caller has looked at; `answer` may write each.
@@ -20,10 +20,8 @@ impl Call<'_> {
         picks: Picks,
         mut answer: impl FnMut(&mut ReplyWriter<'_>, &Picked),
     ) {
-        let (effects, reply, mut garbage) = (&mut *self.effects, &mut self.reply, Garbage::default());
         let mut is_naming = true;
-        self.keyspace.tick(seconds(self.now_ms));
-        self.keyspace.open_collection(place, picks.pick.kind(), &mut garbage, |open| {
+        self.edit(place, picks.pick.kind(), |Edit { open, effects, reply, .. }| {
             picks.remove(open, |picked, rest| {
                 answer(reply, picked);
                 if is_naming && effects.takes_name(&picked.member) {
@@ -33,7 +31,20 @@ impl Call<'_> {
                 }
             });
         });
-        self.effects.garbage_mut().absorb(&mut garbage);
+    }
+}
+
+impl Edit<'_, '_> {
+    /// As [`Self::change`]; of a member that it removes, copies may be told where it stood in place of its name.
+    pub(super) fn change_member(&mut self, change: Change<'_>) {
+        let spared = change.removed_member().filter(|member| self.effects.spares_name(member));
+        match spared.and_then(|member| Pick::find(self.open, &member)) {
+            Some(pick) => {
+                self.apply(&change);
+                self.effects.removed(self.place, Picks { pick, count: 1 });
+            }
+            None => self.change(change),
+        }
     }
 }
 
@@ -81,6 +92,29 @@ mod tests {
             assert!(bench.copied < 300, "{line} has copied {} bytes", bench.copied);
         }
         bench.expect(&[("zcard z", ":2|"), ("scard s", ":2|")]);
+    }
+
+    #[test]
+    fn nor_do_those_that_a_command_names() {
+        let member = |number: usize| format!("{number:0>5}") + &".".repeat(300_000);
+        for (reach, travels) in
+            [(Reach::Nothing, [2, 2, 2, 1]), (Reach::Key, [0, 0, 1, 0]), (Reach::LargeValues, [0; 4])]
+        {
+            let mut bench = filled(6, 300_000, reach);
+            bench.words(&format!("sadd t a {}", member(4)));
+            let lines = [
+                format!("srem s {} x {}", member(1), member(5)),
+                format!("zrem z {} x {}", member(4), member(1)),
+                format!("smove s t {}", member(2)),
+                format!("smove s t {}", member(4)),
+            ];
+            let names = lines.map(|line| {
+                bench.words(&line);
+                bench.told / 300_000
+            });
+            assert_eq!(names, travels, "{reach:?}");
+            bench.expect(&[("scard s", ":2|"), ("scard t", ":3|"), ("zcard z", ":4|")]);
+        }
     }
 
     #[test]

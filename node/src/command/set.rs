@@ -8,7 +8,10 @@ use korum_protocol::resp::ReplyWriter;
 
 use super::scan::{self, reply_head};
 use super::{Call, reply_item, reply_string};
-use crate::store::{Change, Classes, Kind, Set, SetChange, SetRef};
+use crate::replication::effect::{Effect, Reach};
+use crate::store::keyspace::Place;
+use crate::store::member::Member;
+use crate::store::{Change, Classes, Collection, Item, Kind, Set, SetChange, SetRef};
 
 mod algebra;
 mod random;
@@ -17,6 +20,10 @@ mod tests;
 
 pub use algebra::{sdiff, sdiffstore, sinter, sintercard, sinterstore, sunion, sunionstore};
 pub use random::{spop, srandmember};
+
+/// A copy that is streamed and lacks the set from which a member is moved gets the other one anew. That is worth while for
+/// one of so many times the member's bytes.
+const STREAMED_AGAIN_TIMES: usize = 16;
 
 /// `SADD key member …`
 pub fn sadd(call: &mut Call<'_>) {
@@ -45,7 +52,7 @@ fn change_each(
             let mut changed = 0;
             for index in 2..args.len() {
                 if let Some(change) = change(set.view::<Set>(), &args[index]) {
-                    set.change(Change::Set(change));
+                    set.change_member(Change::Set(change));
                     changed += 1;
                 }
             }
@@ -133,16 +140,38 @@ pub fn smove(call: &mut Call<'_>) {
         };
         let is_new = call.read_collection::<Set>(target)?.is_none_or(|set| !set.contains(member));
         if is_there && source.key != target.key {
-            call.change(source, Change::Set(SetChange::Remove { member: member.into() }));
+            let lent = if is_new { note_lent(call, source, target, member) } else { None };
+            let removal = Change::Set(SetChange::Remove { member: member.into() });
+            call.edit(source, Kind::Set, |set| set.change_member(removal));
             call.notify_removal(Classes::SET, "srem", source);
             if is_new {
-                call.change(target, Change::Set(SetChange::Add { member: member.into() }));
+                call.edit(target, Kind::Set, |set| match &lent {
+                    Some(lent) => set.apply(&Change::Set(SetChange::Add { member: lent.item() })),
+                    None => set.change(Change::Set(SetChange::Add { member: member.into() })),
+                });
                 call.notify(Classes::SET, "sadd", target);
             }
         }
         call.reply.integer(i64::from(is_there));
         Ok(())
     });
+}
+
+/// Notes that a long member of one set comes to another, by its place in the first, which copies still have it in. Returns
+/// the member as it is stored, for the caller to add; `None` if it has to be named.
+fn note_lent(call: &mut Call<'_>, source: Place<'_>, target: Place<'_>, member: &[u8]) -> Option<Member> {
+    let (effects, keyspace) = (&mut *call.effects, &*call.keyspace);
+    if !(Item::Plain(member).is_long() && effects.spares_name(member) && effects.reach.covers_other_keys()) {
+        return None;
+    }
+    let target_bytes = keyspace.peek(target.key, 0).map_or(0, |entry| entry.heap_bytes());
+    if effects.reach != Reach::Partition && target_bytes > STREAMED_AGAIN_TIMES * member.len() {
+        return None;
+    }
+    let set = Set::of(keyspace.peek(source.key, 0)?.value())?;
+    let index = set.index_of(member)?;
+    effects.push(Some(target.position), &Effect::Lent { key: target.key, from: source.key, index });
+    set.member_at(index)
 }
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`

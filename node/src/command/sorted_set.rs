@@ -44,7 +44,7 @@ pub fn zrem(call: &mut Call<'_>) {
             let mut removed = 0;
             for member in (2..args.len()).map(|index| &args[index]) {
                 if set.view::<SortedSet>().score(member).is_some() {
-                    set.change(Change::SortedSet(SortedSetChange::Remove { member: member.into() }));
+                    set.change_member(Change::SortedSet(SortedSetChange::Remove { member: member.into() }));
                     removed += 1;
                 }
             }

@@ -10,7 +10,7 @@ use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 use rand::SeedableRng;
 
-use super::{Call, Looks, Names};
+use super::{Allowance, Call, Looks, Names};
 use crate::dispatch::execute;
 use crate::env::random::Random;
 use crate::replication::effect::{Effect, Effects, Reach};
@@ -38,6 +38,9 @@ pub struct Bench {
     pub reach: Reach,
     /// Bytes that it copied into its answer and its effects.
     pub copied: usize,
+    /// Bytes of its effects.
+    pub told: usize,
+    pub allowance: Allowance,
 }
 
 impl Bench {
@@ -55,6 +58,8 @@ impl Bench {
             has_put_off: false,
             reach: Reach::Nothing,
             copied: 0,
+            told: 0,
+            allowance: Allowance::ANY,
         }
     }
 
@@ -79,6 +84,7 @@ impl Bench {
             now_ms: self.now_ms,
             is_full: false,
             growth_max: u64::MAX,
+            allowance: self.allowance,
             random: &mut self.random,
             effects: &mut effects,
             looks: &mut Looks::default(),
@@ -103,7 +109,7 @@ impl Bench {
             out.append(&later.write());
         }
         self.copied = out.copied().len() + effects.rope().copied().len();
-        self.count = effects.count();
+        (self.count, self.told) = (effects.count(), effects.rope().len());
         self.notices = effects.notices.take().1;
         for (position, bytes) in effects.iter() {
             let bytes = bytes.into_bytes();

@@ -12,6 +12,7 @@ use korum_protocol::id::Position;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
+use super::allowance::may_pop_several;
 use super::string::REPLY_TOO_LARGE;
 use super::unit::Unit;
 use super::{Call, Names, SYNTAX_ERROR};
@@ -75,6 +76,9 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
                 run(call, spec, args, &names, marks_access);
                 let has_failed = call.reply.is_error_since(before);
                 call.looks.ran(spec.id, has_failed);
+                if may_pop_several(spec.id, &args) {
+                    call.allowance = call.allowance.behind(&call.reply, before);
+                }
             }
         }
         if call.reply.written_since(start) > BULK_BYTES_MAX {

@@ -14,7 +14,7 @@ use rand::SeedableRng;
 
 use super::super::testing::NOW_MS;
 use super::super::unit::{UnitWriter, Watched, watch_request};
-use super::super::{Call, Looks, Names};
+use super::super::{Allowance, Call, Looks, Names};
 use crate::dispatch::execute;
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
@@ -28,13 +28,14 @@ struct Room {
     now_ms: u64,
     /// Effects of the last request.
     count: usize,
+    allowance: Allowance,
 }
 
 impl Room {
     fn new(backlog_max: usize) -> Self {
         let mut history = History::new(backlog_max);
         history.begin(Epoch(3));
-        Self { keyspace: Keyspace::new(7), history, now_ms: NOW_MS, count: 0 }
+        Self { keyspace: Keyspace::new(7), history, now_ms: NOW_MS, count: 0, allowance: Allowance::ANY }
     }
 
     fn run(&mut self, id: CommandId, request: &[u8]) -> String {
@@ -49,6 +50,7 @@ impl Room {
             now_ms: self.now_ms,
             is_full: false,
             growth_max: u64::MAX,
+            allowance: self.allowance,
             random: &mut Random::seed_from_u64(1),
             effects: &mut effects,
             looks: &mut Looks::default(),
@@ -90,6 +92,15 @@ fn commands_run_in_order_and_an_error_stops_only_itself() {
     assert_eq!(reply, expected);
     assert_eq!(room.count, 4);
     assert_eq!(room.exec(&[], &[]), "*0|");
+}
+
+#[test]
+fn pops_share_what_their_answer_may_take() {
+    let mut room = Room::new(8);
+    room.allowance = Allowance::new(1000, 0);
+    let push = format!("RPUSH l{}", format!(" {}", "x".repeat(40)).repeat(9));
+    let reply = room.exec(&[], &[&push, "LPOP l 4", "LPOP l 4", "LPOP l", "LLEN l"]);
+    assert!(reply.matches("-OOM").count() == 1 && reply.ends_with("x|:4|"), "{reply}");
 }
 
 #[test]

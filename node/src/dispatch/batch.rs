@@ -27,7 +27,7 @@ use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, Tas
 use super::publish::{self, Published};
 use super::room::RoomMade;
 use super::turn::{Patron, Wanted};
-use crate::command::{Call, Later, Looks, Names};
+use crate::command::{Allowance, Call, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
 use crate::executor::{Effort, worker_number};
@@ -125,6 +125,7 @@ impl Batch {
                 looks: Looks::default(),
                 is_full: false,
                 growth_max: u64::MAX,
+                allowance: Allowance::ANY,
                 source: Source::none(),
                 later: None,
             },

@@ -18,10 +18,11 @@ use super::blocking::park::{self, Ground, Outcome};
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
-use super::room::{Need, RoomMade, Which, room_for};
+use super::room::{Need, RoomMade, Which, allowance, room_for};
 use super::route::Port;
 use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
+use crate::command::allowance::may_pop_several;
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::{LENGTHY, Names, Prospect};
 use crate::node::Node;
@@ -104,6 +105,9 @@ impl Batch {
         }
         if is_unit(spec.id) {
             self.means.growth_max = node.room_at_most();
+        }
+        if is_unit(spec.id) || may_pop_several(spec.id, args) {
+            self.means.allowance = allowance(node);
         }
         let visit =
             Visit { command, id, spec, args, caller, into, known, may_take_long: self.turn.is_some() };
@@ -224,6 +228,7 @@ impl Batch {
             let mut ground = Ground {
                 keyspace: &mut partition.keyspace,
                 now_ms: self.means.now_ms,
+                allowance: allowance(node),
                 random: &mut self.means.random,
                 effects: &mut self.effects,
                 looks: &mut self.means.looks,

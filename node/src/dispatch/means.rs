@@ -5,7 +5,7 @@
 
 use korum_protocol::resp::{Args, ReplyWriter};
 
-use crate::command::{Call, Later, Looks, Names};
+use crate::command::{Allowance, Call, Later, Looks, Names};
 use crate::config::live::POLICIES;
 use crate::env::random::Random;
 use crate::node::Node;
@@ -23,6 +23,8 @@ pub(super) struct Means {
     pub is_full: bool,
     /// As [`Call::growth_max`], for the last script.
     pub growth_max: u64,
+    /// As [`Call::allowance`], for the last command that may pop.
+    pub allowance: Allowance,
     /// What the requests are parts of, where long strings of them may be kept.
     pub source: Source,
     /// What the last of them has left to be written.
@@ -40,7 +42,7 @@ impl Means {
         effects: &'a mut Effects,
         reply: ReplyWriter<'a>,
     ) -> Call<'a> {
-        let Self { now_ms, random, looks, is_full, growth_max, source, later } = self;
+        let Self { now_ms, random, looks, is_full, growth_max, allowance, source, later } = self;
         looks.tells_frequency = POLICIES[node.live.policy()].ends_with("lfu");
         Call {
             args,
@@ -49,6 +51,7 @@ impl Means {
             now_ms: *now_ms,
             is_full: *is_full,
             growth_max: *growth_max,
+            allowance: *allowance,
             random,
             effects,
             looks,

@@ -1,6 +1,6 @@
 //! Room for a write under a memory limit, here and at its copies.
 //!
-//! For: whether there is any, and what has to be made before a long write runs.
+//! For: whether there is any, what has to be made before a long write runs, and how much is left for its answer.
 //! Not here: how it is made (`store::limit`), how copies are asked (`replication::promise`), the wait (`turn`).
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use korum_protocol::resp::Args;
 
 use super::caller::Caller;
 use super::route::Port;
-use crate::command::{Prospect, kept_places};
+use crate::command::{Allowance, Prospect, kept_places};
 use crate::node::Node;
 use crate::replication::follow::STORED_TIMES;
 use crate::replication::link::Link;
@@ -149,5 +149,14 @@ pub(super) fn room_for(
     match node.room(missing, if is_own_frame { args.bytes() } else { 0 }) {
         Room::Enough if !made.is_some_and(|made| made.is_promised) => node.room_on_copies(id, bytes),
         here => here,
+    }
+}
+
+/// How long the answer of a pop may be now.
+pub(super) fn allowance(node: &Node) -> Allowance {
+    match (node.live.maxmemory_clients(), node.live.maxmemory()) {
+        (0, _) => Allowance::ANY,
+        (clients, 0) => Allowance::new(clients, u64::MAX),
+        (clients, limit) => Allowance::new(clients, limit.saturating_sub(node.used_memory())),
     }
 }

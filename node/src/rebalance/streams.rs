@@ -47,8 +47,14 @@ impl Stream {
             return None;
         }
         let Partition { role: Role::Primary(primary), history, keyspace, .. } = held else { return None };
-        let chunk_bytes = node.config().rebalance.chunk_bytes;
-        let sent = primary.catch_up(self.partition, history, keyspace, self.link.peer, chunk_bytes, fits)?;
+        let sent = primary.catch_up(
+            self.partition,
+            history,
+            keyspace,
+            self.link.peer,
+            node.stream_budget(),
+            fits,
+        )?;
         node.count_sent(&sent);
         Some(sent)
     }

@@ -21,8 +21,8 @@ use super::answer::{Degree, Standing};
 use super::history::History;
 use super::link::{Lane, Link, Place};
 use super::message::{Body, Message};
+use super::progress::Progress;
 use crate::env::mistake::{Mistake, makes};
-use crate::store::HashPosition;
 use crate::store::parts::PartsId;
 
 /// All other copies of a partition: those of its holders, and of nodes that catch up.
@@ -107,13 +107,13 @@ pub enum Stage {
         /// What it answered.
         standing: Standing,
     },
-    /// Is being streamed; entries before `next` are there.
+    /// Is being streamed.
     Streaming {
         /// The connection.
         link: Arc<Link>,
-        /// Where the next chunk starts.
-        next: HashPosition,
-        /// The large collection that stands there, while it is sent in parts.
+        /// What is there.
+        progress: Progress,
+        /// The large collection that is next, while it is sent in parts.
         parts: Option<PartsId>,
     },
     /// Gets every effect in order.
@@ -205,7 +205,7 @@ impl PeerCopy {
     #[must_use]
     pub fn is_unsent(&self) -> bool {
         self.is_new
-            && matches!(self.stage, Stage::Streaming { next, parts: None, .. } if next == HashPosition::START)
+            && matches!(&self.stage, Stage::Streaming { progress, parts: None, .. } if progress.is_at_start())
     }
 
     /// Would its next effect wait behind a frame that is held back until its node has room?

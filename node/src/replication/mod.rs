@@ -9,6 +9,7 @@ pub mod effect;
 pub mod follow;
 pub mod history;
 pub mod copies;
+pub mod progress;
 mod outbox;
 pub mod primary;
 pub mod waits;

@@ -2,7 +2,7 @@
 //!
 //! For: sequencing effects, feeding the copies, and saying which acknowledgements an answer waits for.
 //! Pure but for appending to links, which never waits.
-//! Not here: how far a copy is (`copies`), locks, sockets, proposals (`rebalance`), role changes (`transition`).
+//! Not here: how far a copy is (`copies`, `progress`), locks, sockets, proposals (`rebalance`), role changes (`transition`).
 
 use std::sync::Arc;
 
@@ -13,14 +13,16 @@ use korum_protocol::rope::Rope;
 use super::answer::{Compared, Standing};
 use super::copies::{Copies, PeerCopy, Stage};
 use super::credit::Balance;
-use super::effect::{Effect, Effects, REACH_SINCE, Reach};
+use super::effect::{Effects, REACH_SINCE, Reach};
 use super::history::History;
 use super::link::{Link, Place};
 use super::message::{Body, Message, SERVICE_BYTES};
+use super::progress::Progress;
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
 use crate::dispatch::blocking::park::Waiter;
 use crate::env::mistake::{Mistake, makes};
+use crate::store::parts::Budget;
 use crate::store::served::Service;
 use crate::store::waiting::Waiting;
 use crate::store::{HashPosition, Keyspace};
@@ -167,15 +169,8 @@ impl Primary {
                     let body = Body::Effects { first, count: effects.count() as u32, bytes: effects.rope() };
                     *sent = link.append_as(&Message { partition, era, body }, effects.may_take_long());
                 }
-                Stage::Streaming { link, next, parts } => {
-                    let mut passing = Rope::new();
-                    for (at, part) in effects.iter() {
-                        let is_forgotten =
-                            makes(Mistake::ForgottenDelete) && Effect::is_delete(part.copied());
-                        if at.is_none_or(|at| at < *next) && !is_forgotten {
-                            passing.append(&part);
-                        }
-                    }
+                Stage::Streaming { link, progress, parts } => {
+                    let passing = progress.pass(effects, keyspace);
                     if !passing.is_empty() {
                         let body = Body::Passing { bytes: &passing };
                         link.append_as(&Message { partition, era, body }, effects.may_take_long());
@@ -202,12 +197,12 @@ impl Primary {
         !self.copies.is_empty()
     }
 
-    /// What the next effects may refer to. A copy that is streamed hears only of keys that it has, and may lack others.
+    /// What the next effects may refer to.
     #[must_use]
     pub fn reach(&self) -> Reach {
         let reach = |copy: &PeerCopy| match &copy.stage {
             Stage::Live { link, .. } if link.speaks(REACH_SINCE) => Reach::Partition,
-            Stage::Streaming { link, .. } if link.speaks(REACH_SINCE) => Reach::Key,
+            Stage::Streaming { link, progress, .. } if link.speaks(REACH_SINCE) => progress.reach(),
             _ => Reach::Nothing,
         };
         self.copies.iter().filter(|copy| copy.is_fed()).map(reach).min().unwrap_or(Reach::Partition)
@@ -303,7 +298,7 @@ impl Primary {
                 }
                 copy.stage = match answer.standing {
                     Some(standing) => Stage::Behind { link, standing },
-                    None => Stage::Streaming { link, next: HashPosition::START, parts: None },
+                    None => Stage::Streaming { link, progress: Progress::START, parts: None },
                 };
                 copy.is_required
             }
@@ -330,7 +325,7 @@ impl Primary {
         history: &History,
         keyspace: &mut Keyspace,
         node: NodeId,
-        chunk_bytes: usize,
+        budget: Budget,
         fits: impl FnOnce(usize) -> bool,
     ) -> Option<Sent> {
         let era = self.era;
@@ -343,16 +338,16 @@ impl Primary {
                 copy.goes_live(link, place);
                 return Some(Sent { what: Piece::Repair, bytes: states.len(), keys, place });
             }
-            let next = HashPosition::START;
-            copy.stage = Stage::Streaming { link: Arc::clone(&link), next, parts: None };
+            copy.stage = Stage::Streaming { link: Arc::clone(&link), progress: Progress::START, parts: None };
         }
-        let Stage::Streaming { next, parts, .. } = &mut copy.stage else { return None };
-        let is_first = *next == HashPosition::START && parts.is_none();
+        let Stage::Streaming { progress, parts, .. } = &mut copy.stage else { return None };
+        let from = progress.next()?;
+        let is_first = progress.is_at_start() && parts.is_none();
         // What was being sent in parts may be gone.
         *parts = parts.filter(|&id| keyspace.has_parts(id));
         let begins = parts.is_none();
         if begins {
-            *parts = keyspace.begin_parts(*next, chunk_bytes);
+            *parts = keyspace.begin_parts(from, budget);
         }
         let what = match (is_first, *parts) {
             (true, _) => Piece::FirstChunk,
@@ -362,10 +357,15 @@ impl Primary {
         let (mut entries, mut part) = (Rope::new(), Rope::new());
         let chunk = match *parts {
             None => {
-                Some(keyspace.read_chunk(*next, chunk_bytes, &mut entries)).filter(|_| fits(entries.len()))?
+                let chunk = if progress.is_through() {
+                    keyspace.read_place(from, None, &mut entries)
+                } else {
+                    keyspace.read_chunk(from, budget.chunk_bytes, &mut entries)
+                };
+                fits(entries.len()).then_some(chunk)?
             }
             Some(id) => {
-                let Some(is_last) = keyspace.read_part(id, chunk_bytes, &mut part, fits) else {
+                let Some(is_last) = keyspace.read_part(id, budget.chunk_bytes, &mut part, fits) else {
                     if begins {
                         keyspace.keep_parts(|other| other != id);
                         *parts = None;
@@ -378,7 +378,7 @@ impl Primary {
                     return Some(Sent { what, bytes: part.len(), keys: 0, place });
                 }
                 *parts = None;
-                keyspace.read_parted(*next, id, &mut entries)
+                keyspace.read_place(from, Some(id), &mut entries)
             }
         };
         let services = told(keyspace.served.within(chunk.range));
@@ -386,13 +386,11 @@ impl Primary {
         let (from, to) = (chunk.range.from.get(), chunk.range.until.get());
         let body = Body::Chunk { from, to, services, bytes: &entries };
         let place = link.append(&Message { partition, era, body });
-        match chunk.next {
-            Some(after) => *next = after,
-            None => {
-                let body = Body::Complete { path: history.path().into() };
-                let sent = link.append(&Message { partition, era, body });
-                copy.goes_live(link, sent);
-            }
+        progress.note_sent(chunk.range);
+        if progress.next().is_none() {
+            let body = Body::Complete { path: history.path().into() };
+            let sent = link.append(&Message { partition, era, body });
+            copy.goes_live(link, sent);
         }
         Some(Sent { what, bytes, keys: u64::from(chunk.entries), place })
     }

@@ -24,6 +24,7 @@ use korum_protocol::rope::Rope;
 
 use crate::replication::effect::EffectError;
 use crate::replication::message::{self, Body, Malformed, Message};
+use crate::store::parts::Budget;
 use crate::store::{Garbage, HashPosition, HashRange, Keyspace, Partition, Source, Store};
 
 /// Version of these records, and of the effects in them. It grows only when an older file would be misread: a release
@@ -185,7 +186,7 @@ fn read_all<E>(
     let mut next = Some(HashPosition::START);
     while let Some(from) = next {
         let mut entries = Rope::new();
-        let chunk = match keyspace.begin_parts(from, chunk_bytes) {
+        let chunk = match keyspace.begin_parts(from, Budget::of_chunks(chunk_bytes)) {
             None => keyspace.read_chunk(from, chunk_bytes, &mut entries),
             Some(id) => {
                 let (mut begins, mut is_last) = (true, false);
@@ -196,7 +197,7 @@ fn read_all<E>(
                     tell(Body::Part { begins, bytes: &part })?;
                     begins = false;
                 }
-                keyspace.read_parted(from, id, &mut entries)
+                keyspace.read_place(from, Some(id), &mut entries)
             }
         };
         let services = keyspace.served.within(chunk.range);

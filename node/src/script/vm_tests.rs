@@ -8,6 +8,7 @@ use korum_protocol::rope::Rope;
 use rand::SeedableRng;
 
 use super::{Script, check, run};
+use crate::command::Allowance;
 use crate::command::{Call, Looks, Names};
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
@@ -48,6 +49,7 @@ impl Room {
             now_ms: 1_700_000_000_000,
             is_full: false,
             growth_max: u64::MAX,
+            allowance: Allowance::ANY,
             random: &mut Random::seed_from_u64(1),
             effects: &mut effects,
             looks: &mut Looks::default(),

@@ -5,10 +5,12 @@
 
 use korum_protocol::limits::BULK_BYTES_MAX;
 
+use super::collection::{Change, Collection};
 use super::entry::Taken;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
 use super::keyspace::{Keyspace, Place};
 use super::position::HashPosition;
+use super::set::{Set, SetChange};
 use super::source::Source;
 use super::value::{StringRef, StringValue, Value, ValueRef};
 use crate::env::mistake::{Mistake, makes};
@@ -72,6 +74,7 @@ impl Keyspace {
                     tracing::error!("members that the primary has removed were missing here");
                 }
             }
+            Effect::Lent { from, index, .. } => self.lend(from, index, place, garbage),
             Effect::Delete { .. } | Effect::Clear | Effect::ClearRoom { .. } | Effect::ClearPart { .. } => {
                 self.remove(place, garbage);
             }
@@ -83,6 +86,15 @@ impl Keyspace {
             Effect::Overwrite { offset, bytes, .. } => self.overwrite(place, offset, bytes),
         }
         Some(place.position)
+    }
+
+    fn lend(&mut self, from: &[u8], index: usize, to: Place<'_>, garbage: &mut Garbage) {
+        match self.peek(from, 0).and_then(|entry| Set::of(entry.value())?.member_at(index)) {
+            Some(member) => {
+                self.change_collection(to, &Change::Set(SetChange::Add { member: member.item() }), garbage);
+            }
+            None => tracing::error!("a member that the primary has moved is missing here"),
+        }
     }
 
     /// What a key holds, for another key: the first one `stays`, or is removed. What is large is shared, not copied.

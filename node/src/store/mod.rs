@@ -25,7 +25,7 @@ pub mod integer;
 pub mod collection;
 pub mod packed;
 pub mod members;
-mod member;
+pub mod member;
 pub mod text;
 pub mod item;
 pub mod hash;

@@ -34,6 +34,35 @@ const CHUNKS_MIN: usize = 4;
 
 /// A command that changes so much of a collection that is being copied ends that, bytes of changes: it begins anew.
 const CHANGES_BYTES_MAX: usize = 16 << 20;
+/// Under a memory limit, so does one whose removals of members take this part of it: a short command may remove any number,
+/// and no room is made for it.
+const REMOVALS_LIMIT_PART: u64 = 64;
+/// The least that this comes to, bytes.
+const REMOVALS_BYTES_MIN: usize = 1 << 20;
+
+/// How much is held at a time for a copy that is streamed.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
+    /// Of a chunk or a part, about.
+    pub chunk_bytes: usize,
+    /// Copied to tell of the members that one command removes from the parts that were sent.
+    removals_bytes: usize,
+}
+
+impl Budget {
+    /// Where memory has no limit.
+    #[must_use]
+    pub fn of_chunks(chunk_bytes: usize) -> Self {
+        Self { chunk_bytes, removals_bytes: CHANGES_BYTES_MAX }
+    }
+
+    /// The same under a memory limit of so many bytes; 0 is none.
+    #[must_use]
+    pub fn within(self, limit: u64) -> Self {
+        let removals_bytes = ((limit / REMOVALS_LIMIT_PART) as usize).max(REMOVALS_BYTES_MIN);
+        if limit == 0 { self } else { Self { removals_bytes, ..self } }
+    }
+}
 
 /// How much of a collection is a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,6 +86,9 @@ pub(super) struct Leaving {
     sent: Prefix,
     /// What happened to the prefix since it was last asked for, as effects.
     changes: Rope,
+    /// Of that, what was copied for members that are removed, bytes.
+    removals_bytes: usize,
+    removals_bytes_max: usize,
 }
 
 /// A collection of which some parts have arrived.
@@ -87,8 +119,8 @@ pub(super) fn is_parted(entry: EntryRef<'_>, chunk_bytes: usize) -> bool {
 
 impl Keyspace {
     /// Begins to copy a large collection that stands at `position`, if there is one.
-    pub fn begin_parts(&mut self, position: HashPosition, chunk_bytes: usize) -> Option<PartsId> {
-        let entry = self.table.at(position).find(|entry| is_parted(*entry, chunk_bytes))?;
+    pub fn begin_parts(&mut self, position: HashPosition, budget: Budget) -> Option<PartsId> {
+        let entry = self.table.at(position).find(|entry| is_parted(*entry, budget.chunk_bytes))?;
         let sent = match entry.value() {
             ValueRef::Stream(_) => Prefix::Blocks(None),
             _ => Prefix::Items(0),
@@ -96,7 +128,15 @@ impl Keyspace {
         let key = entry.key().into();
         self.parts_begun += 1;
         let id = PartsId(self.parts_begun);
-        self.leaving.push(Leaving { id, key, position, sent, changes: Rope::new() });
+        self.leaving.push(Leaving {
+            id,
+            key,
+            position,
+            sent,
+            changes: Rope::new(),
+            removals_bytes: 0,
+            removals_bytes_max: budget.removals_bytes,
+        });
         Some(id)
     }
 
@@ -121,7 +161,8 @@ impl Keyspace {
         let value = self.table.get(slot).value();
         let (sent, is_last) = put_part(out, &leaving.key, value, leaving.sent, budget_bytes);
         fits(out.len()).then(|| {
-            (leaving.sent, leaving.changes) = (sent, Rope::new());
+            leaving.sent = sent;
+            leaving.take_changes();
             is_last
         })
     }
@@ -129,7 +170,7 @@ impl Keyspace {
     /// What happened to the part that was sent, since this was last asked.
     pub fn take_part_changes(&mut self, id: PartsId) -> Option<Rope> {
         let leaving = self.leaving.iter_mut().find(|leaving| leaving.id == id)?;
-        let changes = std::mem::take(&mut leaving.changes);
+        let changes = leaving.take_changes();
         (!changes.is_empty()).then_some(changes)
     }
 
@@ -214,14 +255,27 @@ pub(super) fn follow(all: &mut Vec<Leaving>, key: &[u8], value: ValueRef<'_>, ch
         return;
     }
     for leaving in all.iter_mut().filter(|leaving| *leaving.key == *key) {
+        let before = leaving.changes.copied().len();
         leaving.follow(value, change);
+        if change.removed_member().is_some() {
+            leaving.removals_bytes += leaving.changes.copied().len() - before;
+        }
     }
-    all.retain(|leaving| leaving.changes.len() <= CHANGES_BYTES_MAX);
+    all.retain(|leaving| !leaving.has_changed_too_much());
 }
 
 impl Leaving {
     fn note(&mut self, change: Change<'_>) {
         Effect::encode_change(&self.key, &change, &Source::none(), &mut self.changes);
+    }
+
+    fn take_changes(&mut self) -> Rope {
+        self.removals_bytes = 0;
+        std::mem::take(&mut self.changes)
+    }
+
+    fn has_changed_too_much(&self) -> bool {
+        self.changes.len() > CHANGES_BYTES_MAX || self.removals_bytes > self.removals_bytes_max
     }
 
     fn follow(&mut self, value: ValueRef<'_>, change: &Change<'_>) {

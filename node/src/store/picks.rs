@@ -29,6 +29,8 @@ pub enum Pick {
     Highest,
     /// In the order of a set, at an index that follows from this seed and its length; each is as likely as any other.
     Drawn(u64),
+    /// In the order of a set, at this index.
+    Index(usize),
 }
 
 /// A member that was picked. It outlasts its removal; a long one is not copied for that.
@@ -51,24 +53,33 @@ impl Pick {
     pub fn kind(self) -> Kind {
         match self {
             Self::Rank(_) | Self::Highest => Kind::SortedSet,
-            Self::Drawn(_) => Kind::Set,
+            Self::Drawn(_) | Self::Index(_) => Kind::Set,
+        }
+    }
+
+    /// Where a member stands; `None` if it is missing, or of a small set.
+    #[must_use]
+    pub fn find(open: &Open<'_>, member: &[u8]) -> Option<Self> {
+        match open.view::<Set>() {
+            Some(set) => set.index_of(member).map(Self::Index),
+            None => open.view::<SortedSet>()?.rank(member).map(Self::Rank),
         }
     }
 
     /// `None` if nothing stands there, or if the collection is of another kind.
     fn of(self, open: &Open<'_>) -> Option<Picked> {
-        let rank = match self {
-            Self::Rank(rank) => rank,
-            Self::Highest => open.view::<SortedSet>()?.len().checked_sub(1)?,
-            Self::Drawn(seed) => {
-                let set = open.view::<Set>()?;
-                let member = set.member_at(drawn(seed, set.len())?)?;
-                return Some(Picked { member, score: None });
-            }
+        let at_index = |index| Some(Picked { member: open.view::<Set>()?.member_at(index)?, score: None });
+        let at_rank = |rank| {
+            let set = open.view::<SortedSet>().filter(|set| rank < set.len())?;
+            let (member, score) = set.upwards(rank).next()?;
+            Some(Picked { member: member.into(), score: Some(score) })
         };
-        let set = open.view::<SortedSet>().filter(|set| rank < set.len())?;
-        let (member, score) = set.upwards(rank).next()?;
-        Some(Picked { member: member.into(), score: Some(score) })
+        match self {
+            Self::Rank(rank) => at_rank(rank),
+            Self::Highest => at_rank(open.view::<SortedSet>()?.len().checked_sub(1)?),
+            Self::Drawn(seed) => at_index(drawn(seed, open.view::<Set>()?.len())?),
+            Self::Index(index) => at_index(index),
+        }
     }
 }
 
@@ -139,7 +150,7 @@ mod tests {
             let put = SortedSetChange::Put { member: member.into(), score: Score::default() };
             apply(Effect::Change { key: b"z", change: Change::SortedSet(put) });
         }
-        let picks = [Pick::Drawn(1), Pick::Rank(usize::MAX), Pick::Rank(1), Pick::Highest];
-        assert_eq!(picks.map(|pick| apply(all(pick))), [Some(3), Some(3), Some(1), None]);
+        let picks = [Pick::Drawn(1), Pick::Index(0), Pick::Rank(usize::MAX), Pick::Rank(1), Pick::Highest];
+        assert_eq!(picks.map(|pick| apply(all(pick))), [Some(3), Some(3), Some(3), Some(1), None]);
     }
 }

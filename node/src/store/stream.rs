@@ -57,15 +57,15 @@ impl Keyspace {
         parted.map(|entry| self.hash_position(entry.key())).filter(|position| *position >= from).min()
     }
 
-    /// Appends the full state of the entries at `position` to `out`, but names only the collection of which all parts
-    /// were read; its copying ends with that.
-    pub fn read_parted(&mut self, position: HashPosition, id: PartsId, out: &mut Rope) -> Chunk {
-        let parted = self.end_parts(id).unwrap_or_default();
+    /// Appends the full state of the entries at `position` to `out`. A collection of which all `parts` were read is only
+    /// named; its copying ends with that.
+    pub fn read_place(&mut self, position: HashPosition, parts: Option<PartsId>, out: &mut Rope) -> Chunk {
+        let parted = parts.and_then(|id| self.end_parts(id));
         self.share_large_at(position);
         let mut entries = 0;
         for entry in self.table.at(position) {
             entries += 1;
-            if *entry.key() == *parted {
+            if parted.as_deref() == Some(entry.key()) {
                 let (key, deadline_ms) = (entry.key(), entry.deadline_ms());
                 Effect::Parted { key, deadline_ms }.encode(out.copied_mut());
             } else {

@@ -47,6 +47,11 @@ impl<'a> ReplyWriter<'a> {
         self.version
     }
 
+    /// Makes room for so many more bytes at once: growing in steps, a long answer would be in memory twice.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.out.reserve(bytes);
+    }
+
     /// The present end of what was written.
     #[must_use]
     pub fn mark(&self) -> Mark {
@@ -57,7 +62,19 @@ impl<'a> ReplyWriter<'a> {
     #[must_use]
     pub fn written_since(&self, mark: Mark) -> usize {
         let held = self.held.as_ref().map_or(0, |held| held.total_since(mark));
-        self.out.len() - mark.bytes + held
+        self.copied_since(mark) + held
+    }
+
+    /// Of those, the bytes that were copied.
+    #[must_use]
+    pub fn copied_since(&self, mark: Mark) -> usize {
+        self.out.len() - mark.bytes
+    }
+
+    /// Whether it holds on to long strings instead of copying them.
+    #[must_use]
+    pub fn holds(&self) -> bool {
+        self.held.is_some()
     }
 
     /// What was written after a mark is an error.

@@ -6,7 +6,7 @@ use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::wait::until;
 
-use super::brim::{LIMIT, assert_within_the_tenth, fill_without_eviction};
+use super::brim::{LIMIT, assert_within_the_tenth, fill_without_eviction, limit};
 use super::scratch::run;
 
 /// Nearly a fifth of the limit.
@@ -121,4 +121,31 @@ fn a_full_node_takes_back_all_that_it_had() {
     cluster.wait_answering(1);
     cluster.wait_ready(PATIENCE);
     assert!(cluster.client(1).figure("used_memory") > LIMIT / 100 * 90);
+}
+
+#[test]
+fn a_collection_that_fills_its_nodes_is_renamed_while_it_is_copied() {
+    let _alone = alone();
+    let mut cluster = start(1, "allkeys-lru");
+    write(&cluster, "RPUSH {tag}0 #V", 0..3_500, 60_000);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    assert!(client.call("CONFIG SET rebalance-bytes-per-second 8mb").expect("CONFIG").is_ok());
+    cluster.add();
+    cluster.wait_answering(1);
+    until("some of it is there", PATIENCE, || {
+        let used = cluster.client(1).figure("used_memory");
+        (used > LIMIT / 4).then_some(()).ok_or_else(|| format!("{used} bytes are used"))
+    });
+    // Some of these names stand where the stream has been.
+    for name in 0..40 {
+        assert!(client.call(&format!("RENAME {{tag}}{name} {{tag}}{}", name + 1)).expect("RENAME").is_ok());
+    }
+    assert!(client.call("CONFIG SET rebalance-bytes-per-second 0").expect("CONFIG").is_ok());
+    cluster.wait_ready(PATIENCE);
+    for node in 0..2 {
+        assert_within_the_tenth(&cluster, node);
+        assert!(cluster.client(node).figure("used_memory") > LIMIT / 4 * 3, "node {node} has it");
+    }
+    assert_eq!(client.call("LLEN {tag}40").expect("LLEN").integer(), Some(3_500));
+    assert_eq!(client.call("DBSIZE").expect("DBSIZE").integer(), Some(1));
 }

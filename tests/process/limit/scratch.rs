@@ -105,6 +105,55 @@ fn most_of_a_collection_that_fills_its_nodes_is_removed_without_any_room() {
 }
 
 #[test]
+fn a_long_member_is_removed_or_moved_without_any_room_at_its_replica() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2"]);
+    let (primary, bytes) = (cluster.primary_of("{t}"), 3 * VALUE_BYTES);
+    let mut client = cluster.client(primary);
+    client.patience(Duration::from_secs(30)).expect("a socket");
+    for commands in ["SADD {t}set 1V", "SADD {t}set 2V", "ZADD {t}sorted 1 V", "SET {t}string V"] {
+        assert_eq!(run(&mut client, commands, bytes).error(), None, "{commands}");
+    }
+    let mut replica = limit(&cluster, 1 - primary, "noeviction");
+    for (commands, freed) in [("SMOVE {t}set {t}other 1V", 0), ("SREM {t}set 2V", 1), ("ZREM {t}sorted V", 1)]
+    {
+        let (used, peak) = (replica.figure("used_memory"), replica.figure("used_memory_rss_peak"));
+        assert_eq!(run(&mut client, commands, bytes).integer(), Some(1), "{commands}");
+        assert!(replica.figure("used_memory_rss_peak") < peak + VALUE_BYTES as u64, "{commands}");
+        let gone = (used + VALUE_BYTES as u64 - replica.figure("used_memory")) / bytes as u64;
+        assert_eq!(gone, freed, "{commands}");
+    }
+}
+
+#[test]
+fn a_pop_whose_answer_does_not_fit_removes_nothing() {
+    let _alone = alone();
+    for (add, pop, count) in
+        [("RPUSH k", "LPOP", "LLEN k"), ("SADD k", "SPOP", "SCARD k"), ("ZADD k 1", "ZPOPMIN", "ZCARD k")]
+    {
+        let cluster = Cluster::start(1);
+        let mut client = limit(&cluster, 0, "noeviction");
+        let has_room = |number: &i64| run(&mut client, &format!("{add} {number}V"), 50_000).error().is_none();
+        let items = (0..).take_while(has_room).count() as i64;
+        for many in [items, items / 8] {
+            let refusal = run(&mut client, &format!("{pop} k {many}"), 0).text();
+            assert!(
+                refusal.starts_with("OOM") && refusal.contains("ask for fewer"),
+                "{pop} {many}: {refusal:.99}"
+            );
+        }
+        assert_eq!(run(&mut client, count, 0).integer(), Some(items));
+        assert_eq!(
+            run(&mut client, &format!("{pop} k 300"), 0).error(),
+            None,
+            "nearly a sixteenth of the limit"
+        );
+        assert_eq!(run(&mut client, count, 0).integer(), Some(items - 300));
+        assert_within_the_tenth(&cluster, 0);
+    }
+}
+
+#[test]
 fn one_that_would_cost_over_half_of_the_keys_is_refused_and_told_what_to_do() {
     let _alone = alone();
     let cluster = Cluster::start(1);

@@ -6,6 +6,7 @@
 use super::field_deadline::{
     COUNT_OF_NONE, NO_FIELDS, Step, deadline_of, each_field, fields_at, moment, set_deadline, unit_of,
 };
+use crate::command::allowance::AROUND_BYTES;
 use crate::command::args::{integer, is, wrong_number};
 use crate::command::{Call, Stop, reply_item};
 use crate::store::keyspace::Place;
@@ -22,8 +23,11 @@ fn reply_value(call: &mut Call<'_>, place: Place<'_>, field: &[u8]) -> Result<Op
 /// `HGETDEL key FIELDS count field …`: values, and the fields are gone.
 pub fn hgetdel(call: &mut Call<'_>) {
     call.answer(|call| {
-        call.read_collection::<Hash>(call.place(1))?;
-        let first = fields_at(call, 2, COUNT_OF_NONE)?;
+        let (first, args, allowance) = (fields_at(call, 2, COUNT_OF_NONE), call.args, call.allowance);
+        let (hash, reply) = call.read_beside::<Hash>(call.place(1))?;
+        let first = first?;
+        let values = args.iter().skip(first).filter_map(|field| hash?.item(field));
+        allowance.admit(reply, values, AROUND_BYTES)?;
         each_field(call, first, "", |call, place, name| {
             if reply_value(call, place, name)?.is_none() {
                 return Ok(Step::Nothing);

@@ -3,11 +3,12 @@
 use rand::Rng;
 
 use super::{reply_member, reply_members};
+use crate::command::allowance::AROUND_BYTES;
 use crate::command::args::positive;
 use crate::command::sample::{Sample, open_one};
 use crate::command::{Call, SYNTAX_ERROR, Stop, reply_item};
 use crate::store::picks::{Pick, Picks};
-use crate::store::{Classes, Set};
+use crate::store::{Classes, Item, Set, SetRef};
 
 /// `SRANDMEMBER key [count]`
 pub fn srandmember(call: &mut Call<'_>) {
@@ -43,8 +44,9 @@ fn pop_one(call: &mut Call<'_>) -> Result<(), Stop> {
 }
 
 fn pop_several(call: &mut Call<'_>, count: usize) -> Result<(), Stop> {
-    let place = call.place(1);
+    let (place, allowance) = (call.place(1), call.allowance);
     let (set, reply) = call.read_beside::<Set>(place)?;
+    allowance.admit(reply, set.into_iter().flat_map(|set| like_drawn(set, count)), AROUND_BYTES)?;
     reply.set(set.map_or(0, |set| set.len().min(count)));
     match set {
         // All of them: none has to be removed by itself.
@@ -57,6 +59,12 @@ fn pop_several(call: &mut Call<'_>, count: usize) -> Result<(), Stop> {
         Some(_) | None => {}
     }
     Ok(())
+}
+
+/// Members that take about as much as `count` that are drawn: evenly spaced ones. None of a small set.
+fn like_drawn(set: SetRef<'_>, count: usize) -> impl Iterator<Item = Item<'_>> {
+    let count = count.min(set.len());
+    (0..count).map_while(move |number| set.table_item((2 * number + 1) * set.len() / (2 * count)))
 }
 
 /// Removes so many members of the set at argument 1, which has them, and writes each.

@@ -8,11 +8,15 @@ use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use super::Layout;
 use super::range::walk;
+use crate::command::allowance::AROUND_BYTES;
 use crate::command::args::{integer, is, positive};
 use crate::command::{Call, SYNTAX_ERROR, Stop, blocking};
 use crate::store::keyspace::Place;
 use crate::store::picks::{Pick, Picks};
 use crate::store::{Classes, SortedSet, SortedSetRef};
+
+/// What a score takes of an answer at most, bytes.
+const SCORE_BYTES: usize = 35;
 
 /// Which members are taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,8 +50,13 @@ fn pop(
     layout: Layout,
     open: impl FnOnce(&mut ReplyWriter<'_>, usize),
 ) -> Result<(), Stop> {
+    let allowance = call.allowance;
     let (set, reply) = call.read_beside::<SortedSet>(place)?;
     let count = set.map_or(0, SortedSetRef::len).min(count);
+    if let Some(set) = set.filter(|_| count > 1) {
+        let members = walk(set, 0..set.len(), end == End::Highest).take(count).map(|(member, _)| member);
+        allowance.admit(reply, members, AROUND_BYTES + SCORE_BYTES)?;
+    }
     open(reply, count);
     let Some(set) = set.filter(|_| count > 0) else { return Ok(()) };
     let (pick, event) = match end {

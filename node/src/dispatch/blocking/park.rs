@@ -20,7 +20,7 @@ use super::super::caller::Caller;
 use super::super::execute;
 use crate::command::blocking::{READY_KEYS, block_option, ready_for};
 use crate::command::stream::fixed_request;
-use crate::command::{Call, Looks, Names};
+use crate::command::{Allowance, Call, Looks, Names};
 use crate::env::random::Random;
 use crate::net::peer::Tenure;
 use crate::replication::effect::{Effect, Effects};
@@ -259,6 +259,8 @@ pub struct Ground<'a> {
     pub keyspace: &'a mut Keyspace,
     /// Unix ms.
     pub now_ms: u64,
+    /// How long the answer of each may be.
+    pub allowance: Allowance,
     /// The worker's source of chance.
     pub random: &'a mut Random,
     /// Where what they change is recorded, behind what served them.
@@ -351,6 +353,7 @@ impl Waiter {
                 now_ms: ground.now_ms,
                 is_full: false,
                 growth_max: u64::MAX,
+                allowance: ground.allowance,
                 random: &mut *ground.random,
                 effects: &mut *ground.effects,
                 looks: &mut *ground.looks,

@@ -18,7 +18,7 @@
 //! set    = 1 member | 2 member                          add, remove
 //! sorted set = 1 member score | 2 member                put, remove      score = 8 bytes, little-endian, not NaN
 //!
-//! picks  = 1 rank count | 2 count | 3 seed count           from a rank, the highest, drawn; varints
+//! picks  = 1 rank count | 2 count | 3 seed count | 4 index count   from a rank, the highest, drawn, at an index; varints
 //! ```
 
 use bytes::{BufMut, BytesMut};
@@ -50,6 +50,7 @@ const LIST_REMOVE_FROM_BACK: u8 = 8;
 const PICK_RANK: u8 = 1;
 const PICK_HIGHEST: u8 = 2;
 const PICK_DRAWN: u8 = 3;
+const PICK_INDEX: u8 = 4;
 
 /// Appends a change. What it brings to its collection, or the member that it is about, may be long and is left to `put_item`.
 pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl FnMut(&mut BytesMut, &[u8])) {
@@ -197,6 +198,7 @@ pub(super) fn put_picks(out: &mut BytesMut, Picks { pick, count }: Picks) {
         Pick::Rank(rank) => (PICK_RANK, Some(rank as u64)),
         Pick::Highest => (PICK_HIGHEST, None),
         Pick::Drawn(seed) => (PICK_DRAWN, Some(seed)),
+        Pick::Index(index) => (PICK_INDEX, Some(index as u64)),
     };
     out.put_u8(what);
     number.into_iter().chain([count as u64]).for_each(|number| put_varint(out, number));
@@ -207,6 +209,7 @@ pub(super) fn take_picks(input: &mut &[u8]) -> Result<Picks, EffectError> {
         PICK_RANK => Pick::Rank(take_length(input)?),
         PICK_HIGHEST => Pick::Highest,
         PICK_DRAWN => Pick::Drawn(take_varint(input)?),
+        PICK_INDEX => Pick::Index(take_length(input)?),
         _ => return Err(EffectError::Malformed),
     };
     Ok(Picks { pick, count: take_length(input)? })

@@ -22,6 +22,8 @@ const KEPT_ITEMS: usize = 512;
 /// large, and takes the large lane anyway.
 const NAMING_ITEMS_MAX: usize = 8192;
 const NAMING_BYTES_MAX: usize = PIECE_BYTES;
+/// Finding where a member stands is not worth while for a name of so many bytes.
+const SHORT_NAME_BYTES: usize = 64;
 
 /// Where one collected effect ends, and whom it is about.
 #[derive(Clone, Copy, Debug)]
@@ -214,6 +216,12 @@ impl Effects {
     pub fn takes_name(&self, member: &[u8]) -> bool {
         self.reach == Reach::Nothing
             || self.count() < NAMING_ITEMS_MAX && self.rope.len() + member.len() < NAMING_BYTES_MAX
+    }
+
+    /// Is a single member, of which a command has the name, better told by where it stands?
+    #[must_use]
+    pub fn spares_name(&self, member: &[u8]) -> bool {
+        self.recording && member.len() > SHORT_NAME_BYTES && !self.takes_name(member)
     }
 
     /// These members are gone. A copy takes that for lengthy, however few they are.

@@ -1,22 +1,22 @@
 //! Effects: what a write did, as replicas are told.
 //!
 //! For: encoding, decoding and collecting them. An effect is about one key (or all), and leaves nothing open: deadlines
-//! are absolute and chance is settled, so applying it needs no clock. Two of them refer to more of what a copy has than
-//! a name ([`Reach`]); only [`Effect::Carried`] names a second key.
+//! are absolute and chance is settled, so applying it needs no clock. Three of them refer to more of what a copy has than
+//! a name ([`Reach`]); [`Effect::Carried`] and [`Effect::Lent`] name a second key.
 //! Not here: who gets them and when (`primary`), applying them (`store::Keyspace::apply`).
 //!
 //! ```text
 //! effect   = 1 key value | 2 key value deadline | 3 key | 4 key deadline | 5 key | 6 key bytes
 //!          | 7 key offset bytes | 8 | 9 key state | 10 key state deadline | 11 key change
 //!          | 12 key node booth number | 13 room | 14 key | 15 key deadline
-//!          | 16 room from until | 17 key other | 18 key other | 19 key picks
+//!          | 16 room from until | 17 key other | 18 key other | 19 key picks | 20 key other index
 //!            set           set until               delete  deadline         persist append
 //!            overwrite            clear  a collection, the same until       a change inside one
 //!            a command that waited was served        clear one database
 //!                                                    has come in parts, the same until
 //!                                        clear a part of one database, in hash order
-//!                                 moved, copied from another key   members are gone
-//! key, bytes = varint length, bytes      deadline, offset = varint
+//!                                 moved, copied from another key   members are gone  a member of another set
+//! key, bytes = varint length, bytes      deadline, offset, index = varint
 //! value    = 1 zigzag varint | 2 bytes | 3 bytes                        integer, string, raw string
 //! state: see `state`      change, picks: see `change`
 //! ```
@@ -39,6 +39,8 @@ mod collected;
 mod part;
 mod state;
 mod stream;
+#[cfg(test)]
+pub(super) mod tests;
 
 pub use collected::Effects;
 pub use part::put_part;
@@ -63,9 +65,10 @@ const CLEAR_PART: u8 = 16;
 const MOVED: u8 = 17;
 const COPIED: u8 = 18;
 const REMOVED: u8 = 19;
+const LENT: u8 = 20;
 
-/// The first version of the peer protocol that knows effects with a [`Reach`].
-pub(super) const REACH_SINCE: u8 = 16;
+/// The first version of the peer protocol that knows all effects with a [`Reach`].
+pub(super) const REACH_SINCE: u8 = 17;
 
 /// What effects may refer to, since all who get them have it and understand them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -75,15 +78,18 @@ pub enum Reach {
     Nothing,
     /// The value of their own key: [`Effect::Removed`].
     Key,
-    /// Other keys too: [`Effect::Carried`].
+    /// What is large of other keys too: [`Effect::Carried`], [`Effect::Lent`]. A copy that lacks the other key is streamed
+    /// the result.
+    LargeValues,
+    /// Anything of other keys.
     Partition,
 }
 
 impl Reach {
-    /// May the name of a key stand in place of its value?
+    /// May the name of a key stand in place of what is large of it?
     #[must_use]
     pub fn covers_other_keys(self) -> bool {
-        self == Self::Partition
+        self >= Self::LargeValues
     }
 }
 
@@ -116,7 +122,7 @@ pub enum Effect<'a> {
         /// Its deadline, Unix ms; `None` if it has none.
         deadline_ms: Option<u64>,
     },
-    /// The key now has value and deadline of another one. Only for copies that have all keys of the partition.
+    /// The key now has value and deadline of another one.
     Carried {
         /// The key.
         key: &'a [u8],
@@ -138,6 +144,15 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// Which.
         picks: Picks,
+    },
+    /// The set of the key has a member of another one too.
+    Lent {
+        /// The key.
+        key: &'a [u8],
+        /// That of the other set.
+        from: &'a [u8],
+        /// Where the member stands in its order.
+        index: usize,
     },
     /// The key is gone.
     Delete {
@@ -220,6 +235,13 @@ impl<'a> Effect<'a> {
         bytes.first() == Some(&DELETE)
     }
 
+    /// If these are the bytes of an effect that makes a key of another one: the key, and the other.
+    #[must_use]
+    pub fn key_and_source(mut bytes: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+        let is_one = matches!(take_byte(&mut bytes), Ok(MOVED | COPIED | LENT));
+        is_one.then(|| take_bytes(&mut bytes).ok().zip(take_bytes(&mut bytes).ok()))?
+    }
+
     /// Appends the bytes of this effect to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         match *self {
@@ -253,6 +275,11 @@ impl<'a> Effect<'a> {
             Self::Removed { key, picks } => {
                 put_key(out, REMOVED, key);
                 change::put_picks(out, picks);
+            }
+            Self::Lent { key, from, index } => {
+                put_key(out, LENT, key);
+                put_bytes(out, from);
+                put_varint(out, index as u64);
             }
             Self::Delete { key } => put_key(out, DELETE, key),
             Self::Deadline { key, deadline_ms: None } => put_key(out, PERSIST, key),
@@ -351,7 +378,7 @@ impl<'a> Effect<'a> {
             let until = HashPosition::new(take_varint(input)?);
             return Ok(Self::ClearPart { room, range: HashRange { from, until } });
         }
-        if !(SET..=REMOVED).contains(&kind) {
+        if !(SET..=LENT).contains(&kind) {
             return Err(EffectError::UnknownEffect(kind));
         }
         let key = take_bytes(input)?;
@@ -375,6 +402,7 @@ impl<'a> Effect<'a> {
             MOVED | COPIED => Self::Carried { key, from: take_bytes(input)?, stays: kind == COPIED },
             CHANGE => Self::Change { key, change: change::take(input)? },
             REMOVED => Self::Removed { key, picks: change::take_picks(input)? },
+            LENT => Self::Lent { key, from: take_bytes(input)?, index: take_length(input)? },
             SERVED => {
                 let (node, booth) = (take_varint(input)?, take_varint(input)?);
                 Self::Served { key, token: Token { node, booth, number: take_varint(input)? } }
@@ -396,6 +424,7 @@ impl<'a> Effect<'a> {
             | Self::Carried { key, .. }
             | Self::Change { key, .. }
             | Self::Removed { key, .. }
+            | Self::Lent { key, .. }
             | Self::Delete { key }
             | Self::Deadline { key, .. }
             | Self::Append { key, .. }
@@ -409,126 +438,5 @@ impl<'a> Effect<'a> {
 fn put_deadline(out: &mut BytesMut, deadline_ms: Option<u64>) {
     if let Some(deadline) = deadline_ms {
         put_varint(out, deadline);
-    }
-}
-
-#[cfg(test)]
-pub(super) mod tests {
-    use super::*;
-    use crate::store::keyspace::Place;
-    use crate::store::picks::Pick;
-    use crate::store::{HashChange, ListChange, Score, SetChange, SortedSetChange, StringRef};
-    use proptest::prelude::*;
-
-    /// One of each kind, of values and changes too.
-    pub fn effects<'a>(
-        key: &'a [u8],
-        bytes: &'a [u8],
-        number: i64,
-        deadline: Option<u64>,
-    ) -> Vec<Effect<'a>> {
-        let value = |string| Effect::Set { key, value: ValueRef::String(string), deadline_ms: deadline };
-        let index = number.unsigned_abs() as usize;
-        let list = |change| Effect::Change { key, change: Change::List(change) };
-        let removed = |pick| Effect::Removed { key, picks: Picks { pick, count: index / 2 } };
-        let score = Score::new(number as f64).unwrap();
-        vec![
-            value(StringRef::Integer(number)),
-            value(StringRef::Bytes(bytes)),
-            value(StringRef::Raw(bytes)),
-            Effect::Parted { key, deadline_ms: deadline },
-            Effect::Delete { key },
-            Effect::Deadline { key, deadline_ms: deadline },
-            Effect::Append { key, tail: bytes },
-            Effect::Overwrite { key, offset: number.unsigned_abs() as usize, bytes },
-            Effect::Change { key, change: Change::Hash(HashChange::Set { field: key, value: bytes.into() }) },
-            Effect::Change { key, change: Change::Hash(HashChange::Delete { field: bytes }) },
-            Effect::Change {
-                key,
-                change: Change::Hash(HashChange::Deadline { field: bytes, deadline_ms: deadline }),
-            },
-            list(ListChange::PushFront { item: bytes.into() }),
-            list(ListChange::PushBack { item: bytes.into() }),
-            list(ListChange::PopFront { count: index }),
-            list(ListChange::PopBack { count: index }),
-            list(ListChange::Set { index, item: bytes.into() }),
-            list(ListChange::Insert { index, item: bytes.into() }),
-            list(ListChange::RemoveEqual { item: bytes, limit: index, from_back: false }),
-            list(ListChange::RemoveEqual { item: bytes, limit: index, from_back: true }),
-            Effect::Served { key, token: Token { node: number as u64, booth: 1, number: index as u64 } },
-            Effect::Change { key, change: Change::Set(SetChange::Add { member: bytes.into() }) },
-            Effect::Change { key, change: Change::Set(SetChange::Remove { member: bytes.into() }) },
-            Effect::Change {
-                key,
-                change: Change::SortedSet(SortedSetChange::Put { member: bytes.into(), score }),
-            },
-            Effect::Change {
-                key,
-                change: Change::SortedSet(SortedSetChange::Remove { member: bytes.into() }),
-            },
-            Effect::Clear,
-            Effect::ClearRoom { room: number as u8 },
-            Effect::ClearPart {
-                room: number as u8,
-                range: HashRange { from: HashPosition::START, until: HashPosition::new(index as u64) },
-            },
-            Effect::Carried { key, from: bytes, stays: false },
-            Effect::Carried { key, from: bytes, stays: true },
-            removed(Pick::Rank(index)),
-            removed(Pick::Highest),
-            removed(Pick::Drawn(number as u64)),
-        ]
-    }
-
-    proptest! {
-        #[test]
-        fn an_effect_reads_back_and_no_part_of_it_does(
-            key: Vec<u8>, bytes: Vec<u8>, number: i64, deadline: Option<u64>,
-        ) {
-            for effect in effects(&key, &bytes, number, deadline) {
-                let mut out = BytesMut::new();
-                effect.encode(&mut out);
-                let mut input = &out[..];
-                prop_assert_eq!(Effect::decode(&mut input), Ok(effect));
-                prop_assert!(input.is_empty());
-                for len in 0..out.len() {
-                    prop_assert_eq!(Effect::decode(&mut &out[..len]), Err(EffectError::Truncated));
-                }
-            }
-        }
-
-        #[test]
-        fn any_bytes_are_an_effect_or_an_error(bytes: Vec<u8>) {
-            let mut input = &bytes[..];
-            while !input.is_empty() && Effect::decode(&mut input).is_ok() {}
-        }
-    }
-
-    #[test]
-    fn numbers_past_64_bits_are_refused() {
-        let mut input = [vec![DEADLINE, 0], vec![0xff; 9], vec![0x02]].concat();
-        assert_eq!(Effect::decode(&mut &input[..]), Err(EffectError::TooLarge));
-        *input.last_mut().unwrap() = 0x01;
-        assert_eq!(
-            Effect::decode(&mut &input[..]),
-            Ok(Effect::Deadline { key: b"", deadline_ms: Some(u64::MAX) })
-        );
-    }
-
-    #[test]
-    fn effects_that_are_not_recorded_are_still_noted() {
-        let place = Place { key: b"k", position: HashPosition::START };
-        for recording in [false, true] {
-            let mut effects = Effects::new(recording);
-            effects.delete(place);
-            effects.cleared();
-            assert_eq!(effects.count(), 2);
-            let all: Vec<_> = effects.iter().map(|(position, part)| (position, part.len())).collect();
-            let lengths = if recording { [3, 1] } else { [0, 0] };
-            assert_eq!(all, [(Some(HashPosition::START), lengths[0]), (None, lengths[1])]);
-            assert!(effects.places().eq([Some(HashPosition::START), None]));
-            effects.clear();
-            assert_eq!((effects.count(), effects.rope().len()), (0, 0));
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::world::{
     CLIENTS, GUESTS, KEYS, LARGE, Operation, PARTITION, QUEUES, Sim, check_services, collection, content, id,
-    name, service, value_of,
+    name, service, twin, value_of,
 };
 use crate::replication::effect::{Effect, Effects, Reach};
 use crate::replication::primary::{Admission, Settlement, Waits};
@@ -86,8 +86,17 @@ impl Sim {
                     effects.push(Some(position), &effect);
                 });
             }
-            let pick =
-                [Pick::Rank(item.into()), Pick::Highest, Pick::Drawn(self.next_value)][usize::from(what) % 3];
+            if what % 4 == 1 && primary.reach().covers_other_keys() && keyspace.contains(&key) {
+                let other = twin(kind);
+                let effect = match kind {
+                    Kind::Set if what % 8 == 1 => Effect::Lent { key: &other, from: &key, index: 0 },
+                    _ => Effect::Carried { key: &other, from: &key, stays: true },
+                };
+                effects.push(keyspace.apply(&effect, &Source::none(), &mut Garbage::default()), &effect);
+            }
+            let picks =
+                [Pick::Rank(item.into()), Pick::Highest, Pick::Drawn(self.next_value), Pick::Index(1)];
+            let pick = picks[usize::from(what) % picks.len()];
             if what < 64 && pick.kind() == kind && primary.reach() >= Reach::Key {
                 let picks = Picks { pick, count: 2 };
                 keyspace.apply(

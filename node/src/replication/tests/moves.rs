@@ -11,6 +11,7 @@ use crate::rebalance::plan;
 use crate::replication::copies::PeerCopy;
 use crate::replication::primary::{Offer, Offered, Settlement, Waits};
 use crate::replication::transition::LinkBook;
+use crate::store::parts::Budget;
 use crate::store::{Partition, Role};
 
 impl Sim {
@@ -19,7 +20,8 @@ impl Sim {
         if self.leased_run(at).is_none() {
             return;
         }
-        let (chunk_bytes, at_once) = (self.chunk_bytes, [1, 4, 16][self.random.random_range(0..3)]);
+        let (budget, at_once) =
+            (Budget::of_chunks(self.chunk_bytes), [1, 4, 16][self.random.random_range(0..3)]);
         let view = Arc::clone(&self.views[self.nodes[at].routed]);
         let tasks: Vec<_> =
             plan::tasks(&view, id(at)).into_iter().filter(|it| it.partition == PARTITION).collect();
@@ -60,9 +62,9 @@ impl Sim {
         for target in streamed {
             for _ in 0..at_once {
                 // What finds no room is as if it had not been read.
-                let refused = primary.catch_up(PARTITION, history, keyspace, target, chunk_bytes, |_| false);
+                let refused = primary.catch_up(PARTITION, history, keyspace, target, budget, |_| false);
                 count(&mut self.sent, refused);
-                let sent = primary.catch_up(PARTITION, history, keyspace, target, chunk_bytes, |_| true);
+                let sent = primary.catch_up(PARTITION, history, keyspace, target, budget, |_| true);
                 count(&mut self.sent, sent);
             }
         }

@@ -9,6 +9,7 @@ use crate::replication::history::Path;
 use crate::replication::link::Lane;
 use crate::replication::message::{self, Body, Message};
 use crate::replication::replica;
+use crate::store::parts::Budget;
 use crate::store::{Garbage, Partition, Source};
 
 impl Sim {
@@ -96,8 +97,14 @@ impl Sim {
                 continue;
             };
             if primary.compared(link.peer, &link, answer) {
-                let sent =
-                    primary.catch_up(PARTITION, history, keyspace, link.peer, self.chunk_bytes, |_| true);
+                let sent = primary.catch_up(
+                    PARTITION,
+                    history,
+                    keyspace,
+                    link.peer,
+                    Budget::of_chunks(self.chunk_bytes),
+                    |_| true,
+                );
                 count(&mut self.sent, sent);
             }
         }

@@ -178,6 +178,7 @@ pub(super) fn collection(kind: Kind) -> [u8; 1] {
 pub(super) fn content(keyspace: &Keyspace) -> Content {
     let queues = (0..QUEUES).map(|queue| service(queue, 0, 0).0);
     let others = queues.chain(Kind::ALL.into_iter().map(collection));
+    let others = others.chain(Kind::ALL.into_iter().map(twin));
     let others = others.map(|key| keyspace.peek(&key, 0).map(|entry| entry.to_value())).collect();
     let services = keyspace.served.within(HashRange::ALL).into_iter();
     let mut services: Vec<_> =
@@ -187,6 +188,11 @@ pub(super) fn content(keyspace: &Keyspace) -> Content {
     let set = keyspace.peek(&collection(Kind::Set), 0).and_then(|entry| Set::of(entry.value()));
     let order = set.into_iter().flat_map(SetRef::iter).map(|member| member.bytes().into_owned()).collect();
     Content { values, others, order, services }
+}
+
+/// The key of a second collection of this kind, which is made of the first.
+pub(super) fn twin(kind: Kind) -> [u8; 1] {
+    collection(kind).map(|byte| byte ^ 0x80)
 }
 
 /// The key of a queue, a client that waits there, and the command of it that was served.

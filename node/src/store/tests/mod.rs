@@ -192,7 +192,7 @@ fn model_apply(model: &mut Content, effect: Effect<'_>) {
             bytes.resize(bytes.len().max(offset + new.len()), 0);
             bytes[offset..offset + new.len()].copy_from_slice(new);
         }),
-        Effect::Removed { .. } => unreachable!("a model has no order to pick by"),
+        Effect::Removed { .. } | Effect::Lent { .. } => unreachable!("a model has no order to pick by"),
         Effect::Served { .. } | Effect::Parted { .. } => {}
         Effect::Clear => model.clear(),
         Effect::ClearRoom { room } => model.retain(|key, _| split(key).0 != room),

@@ -89,7 +89,7 @@ impl Pair {
         self.parts = self.parts.filter(|&id| self.primary.has_parts(id));
         let begins = self.parts.is_none();
         if begins {
-            self.parts = self.primary.begin_parts(self.next, budget);
+            self.parts = self.primary.begin_parts(self.next, Budget::of_chunks(budget));
         }
         let mut entries = Rope::new();
         let chunk = if let Some(id) = self.parts {
@@ -101,7 +101,7 @@ impl Pair {
                 return false;
             }
             self.parts = None;
-            self.primary.read_parted(self.next, id, &mut entries)
+            self.primary.read_place(self.next, Some(id), &mut entries)
         } else {
             self.primary.read_chunk(self.next, budget, &mut entries)
         };
@@ -236,23 +236,30 @@ fn what_is_no_part_of_what_arrives_is_refused() {
 
 #[test]
 fn a_command_that_changes_too_much_ends_a_copying() {
-    let mut primary = Keyspace::new(7);
-    let mut garbage = Garbage::default();
-    let place = primary.place(KEY);
-    let mut set = crate::store::Set::table();
-    let member = |number: u32| [&number.to_le_bytes()[..], &[7; 1000]].concat();
-    (0..20_000).for_each(|number| set.add(&member(number)));
-    primary.put_value(place, Value::Set(Box::new(set)), None, &mut garbage);
-    let id = primary.begin_parts(place.position, 1 << 10).expect("it is large");
-    for _ in 0..9_000 {
-        primary.read_part(id, 1 << 10, &mut Rope::new(), |_| true).expect("it is there");
+    // With the member that takes its place, a removal is 2 KB.
+    for (limit, removals, goes_on) in
+        [(0, 7_000, true), (0, 18_000, false), (128 << 20, 900, true), (128 << 20, 1_100, false)]
+    {
+        let mut primary = Keyspace::new(7);
+        let mut garbage = Garbage::default();
+        let place = primary.place(KEY);
+        let mut set = crate::store::Set::table();
+        let member = |number: u32| [&number.to_le_bytes()[..], &[7; 1000]].concat();
+        (0..20_000).for_each(|number| set.add(&member(number)));
+        primary.put_value(place, Value::Set(Box::new(set)), None, &mut garbage);
+        let id = primary
+            .begin_parts(place.position, Budget::of_chunks(1 << 10).within(limit))
+            .expect("it is large");
+        for _ in 0..9_000 {
+            primary.read_part(id, 1 << 10, &mut Rope::new(), |_| true).expect("it is there");
+        }
+        for number in 0..removals {
+            let name = member(number);
+            let change = Change::Set(SetChange::Remove { member: Item::Plain(&name) });
+            primary.change_collection(place, &change, &mut garbage);
+        }
+        assert_eq!(primary.has_parts(id), goes_on, "{removals} removals under a limit of {limit}");
     }
-    for number in 0..18_000 {
-        let name = member(number);
-        let change = Change::Set(SetChange::Remove { member: Item::Plain(&name) });
-        primary.change_collection(place, &change, &mut garbage);
-    }
-    assert!(!primary.has_parts(id));
 }
 
 /// A collection of these items; each field has a deadline, but for the last.

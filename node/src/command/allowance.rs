@@ -1,0 +1,150 @@
+//! How long the answer of a pop may be.
+//!
+//! For: refusing, before anything is removed, to pop several items whose answer would close its client, and so be lost, or
+//! take a full node far over its limit.
+//! Not here: closing clients that hold too much (`net::hoard`), how much memory is free (`store::limit`).
+//!
+//! A single item is never refused: a queue would be stuck behind it.
+
+use korum_protocol::command::CommandId;
+use korum_protocol::resp::{Args, ReplyWriter};
+use korum_protocol::rope::Mark;
+
+use super::Stop;
+use crate::store::Item;
+
+/// The answer to a pop that is refused.
+pub(super) const TOO_MANY: &str = "OOM the answer would take too much memory, so nothing was removed: ask for fewer at a time, or raise 'maxmemory-clients'";
+
+/// This part of `maxmemory-clients` is left to other clients.
+const OTHERS_PART: u64 = 8;
+/// This part of it may be copied where no memory is free: by default a sixteenth of `maxmemory`.
+const COPIED_PART: u64 = 4;
+/// This part more is reserved than was counted, which is an estimate. What stays unused is not resident.
+const SPARE_PART: usize = 8;
+/// About what stands around an item in an answer, bytes.
+pub(super) const AROUND_BYTES: usize = 10;
+
+/// What an answer may take.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Allowance {
+    bytes: u64,
+    /// Of these, new memory: long items are handed on as they are.
+    copied_bytes: u64,
+}
+
+impl Allowance {
+    /// Nothing is refused.
+    pub const ANY: Self = Self { bytes: u64::MAX, copied_bytes: u64::MAX };
+
+    /// Where all `clients` may hold so many bytes, and so many are `free` under the memory limit.
+    #[must_use]
+    pub fn new(clients: u64, free: u64) -> Self {
+        Self {
+            bytes: clients - clients / OTHERS_PART,
+            copied_bytes: free.saturating_add(clients / COPIED_PART),
+        }
+    }
+
+    /// What is left behind all that was answered since `start`.
+    #[must_use]
+    pub(super) fn behind(self, reply: &ReplyWriter<'_>, start: Mark) -> Self {
+        if self == Self::ANY {
+            return self;
+        }
+        Self {
+            bytes: self.bytes.saturating_sub(reply.written_since(start) as u64),
+            copied_bytes: self.copied_bytes.saturating_sub(reply.copied_since(start) as u64),
+        }
+    }
+
+    /// Makes room in `reply` for `items`, each with so many bytes `around` it.
+    ///
+    /// # Errors
+    /// When they are several, and too much.
+    pub(super) fn admit<'i>(
+        self,
+        reply: &mut ReplyWriter<'_>,
+        items: impl Iterator<Item = Item<'i>>,
+        around: usize,
+    ) -> Result<(), Stop> {
+        if self == Self::ANY {
+            return Ok(());
+        }
+        let (mut copied, mut held) = (0, 0);
+        for (before, item) in items.enumerate() {
+            copied += around;
+            match item {
+                Item::Held(bytes) if reply.holds() => held += bytes.len(),
+                Item::Held(_) | Item::Plain(_) => copied += item.len(),
+            }
+            if before > 0 && (copied as u64 > self.copied_bytes || (copied + held) as u64 > self.bytes) {
+                return Err(TOO_MANY.into());
+            }
+        }
+        reply.reserve(copied + copied / SPARE_PART);
+        Ok(())
+    }
+}
+
+/// Does this command ask its [`Allowance`]? That is found anew only for those that do.
+#[must_use]
+#[inline]
+pub fn may_pop_several(id: CommandId, args: &Args<'_>) -> bool {
+    use CommandId::*;
+    args.len() > 2
+        && matches!(id, LPop | RPop | LMPop | BlMPop | SPop | ZPopMin | ZPopMax | ZMPop | BzMPop | HGetDel)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::testing::Bench;
+
+    /// Forty items of so many bytes in a collection of each kind, and commands that pop `#` of them.
+    fn filled(bytes: usize) -> (Bench, Vec<&'static str>) {
+        let mut bench = Bench::new();
+        for number in 0..40 {
+            let item = format!("{number:0>2}") + &".".repeat(bytes - 2);
+            for command in
+                ["rpush l".to_owned(), "sadd s".to_owned(), "zadd z 1".to_owned(), format!("hset h {number}")]
+            {
+                bench.words(&format!("{command} {item}"));
+            }
+        }
+        let pops = "lpop l #;rpop l #;lmpop 2 none l left count #;blmpop 1 1 l right count #;spop s #;zpopmin z #;\
+            zpopmax z #;zmpop 1 z min count #;bzmpop 1 1 z max count #";
+        (bench, pops.split(';').collect())
+    }
+
+    fn is_refused(bench: &mut Bench, line: &str, count: usize) -> bool {
+        let is_refused = bench.words(&line.replace('#', &count.to_string())) == format!("-{TOO_MANY}|");
+        assert_eq!(is_refused, bench.count == 0 && bench.notices.is_empty(), "{line} with {count}");
+        is_refused
+    }
+
+    #[test]
+    fn what_is_copied_has_to_fit_the_node_and_what_is_not_its_client() {
+        for (bytes, clients, free) in
+            [(1000, 18_000, 0), (1000, 6_000, 3_000), (1000, 5_000, u64::MAX), (70_000, 340_000, 0)]
+        {
+            let (mut bench, pops) = filled(bytes);
+            bench.allowance = Allowance::new(clients, free);
+            for line in pops {
+                let refused = [999, 5, 4].map(|count| is_refused(&mut bench, line, count));
+                assert_eq!(refused, [true, true, false], "{line} of {bytes} bytes, {clients} for clients");
+            }
+            assert!(is_refused(&mut bench, "hgetdel h fields # 0 1 2 3 4", 5));
+            assert!(!is_refused(&mut bench, "hgetdel h fields # 0 1 2 3 none", 5));
+        }
+    }
+
+    #[test]
+    fn one_item_is_never_refused_and_nothing_is_without_a_limit() {
+        let (mut bench, pops) = filled(1000);
+        for (allowance, count) in [(Allowance::new(1, 0), 1), (Allowance::ANY, 9)] {
+            bench.allowance = allowance;
+            assert!(pops.iter().all(|line| !is_refused(&mut bench, line, count)));
+        }
+    }
+}
