@@ -226,11 +226,6 @@ impl<'a> Call<'a> {
             Some(string) => self.effects.set_held(place, string, deadline_ms),
             None => self.effects.set(place, value.as_ref(), deadline_ms),
         }
-        self.store(place, value, deadline_ms);
-    }
-
-    /// The same, where the effect is noted.
-    fn store(&mut self, place: Place<'_>, value: Value, deadline_ms: Option<u64>) {
         self.notify_new(place);
         self.keyspace.tick(seconds(self.now_ms));
         self.keyspace.put_value(place, value, deadline_ms, self.effects.garbage_mut());
@@ -246,15 +241,15 @@ impl<'a> Call<'a> {
             // A copy of a small one takes new memory there, for which a replica's credit has to see its bytes.
             self.effects.reach == Reach::Partition && !stays
         };
-        if !refers {
-            self.fits(entry.value())?;
-        }
-        let taken = self.keyspace.take_or_clone(source, stays).expect("it was just seen");
         if refers {
-            self.effects
-                .push(Some(target.position), &Effect::Carried { key: target.key, from: source.key, stays });
-            self.store(target, taken.value, taken.deadline_ms);
+            let effect = Effect::Carried { key: target.key, from: source.key, stays };
+            self.effects.push(Some(target.position), &effect);
+            self.notify_new(target);
+            self.keyspace.tick(seconds(self.now_ms));
+            self.keyspace.carry(source, target, stays, self.effects.garbage_mut());
         } else {
+            self.fits(entry.value())?;
+            let taken = self.keyspace.take_or_clone(source, stays).expect("it was just seen");
             self.put_value(target, taken.value, taken.deadline_ms);
         }
         if !stays {

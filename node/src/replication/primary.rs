@@ -25,7 +25,7 @@ use crate::env::mistake::{Mistake, makes};
 use crate::store::parts::Budget;
 use crate::store::served::Service;
 use crate::store::waiting::Waiting;
-use crate::store::{HashPosition, Keyspace};
+use crate::store::{HashPosition, HashRange, Keyspace};
 
 /// Bytes of one chunk: read under the partition's lock in well under a millisecond.
 pub const CHUNK_BYTES: usize = 64 << 10;
@@ -298,7 +298,7 @@ impl Primary {
                 }
                 copy.stage = match answer.standing {
                     Some(standing) => Stage::Behind { link, standing },
-                    None => Stage::Streaming { link, progress: Progress::START, parts: None },
+                    None => Stage::Streaming { link, progress: Progress::default(), parts: None },
                 };
                 copy.is_required
             }
@@ -338,14 +338,15 @@ impl Primary {
                 copy.goes_live(link, place);
                 return Some(Sent { what: Piece::Repair, bytes: states.len(), keys, place });
             }
-            copy.stage = Stage::Streaming { link: Arc::clone(&link), progress: Progress::START, parts: None };
+            copy.stage =
+                Stage::Streaming { link: Arc::clone(&link), progress: Progress::default(), parts: None };
         }
         let Stage::Streaming { progress, parts, .. } = &mut copy.stage else { return None };
-        let from = progress.next()?;
+        let next = progress.next()?;
         let is_first = progress.is_at_start() && parts.is_none();
-        // What was being sent in parts may be gone.
-        *parts = parts.filter(|&id| keyspace.has_parts(id));
-        let begins = parts.is_none();
+        // What was being sent in parts may be gone, or stand elsewhere.
+        let parted = parts.and_then(|id| keyspace.place_of_parts(id));
+        let (from, begins) = (parted.unwrap_or(next.from), parted.is_none());
         if begins {
             *parts = keyspace.begin_parts(from, budget);
         }
@@ -357,7 +358,7 @@ impl Primary {
         let (mut entries, mut part) = (Rope::new(), Rope::new());
         let chunk = match *parts {
             None => {
-                let chunk = if progress.is_through() {
+                let chunk = if next.is_place() {
                     keyspace.read_place(from, None, &mut entries)
                 } else {
                     keyspace.read_chunk(from, budget.chunk_bytes, &mut entries)
@@ -381,18 +382,28 @@ impl Primary {
                 keyspace.read_place(from, Some(id), &mut entries)
             }
         };
-        let services = told(keyspace.served.within(chunk.range));
-        let bytes = part.len() + entries.len() + SERVICE_BYTES * services.len();
-        let (from, to) = (chunk.range.from.get(), chunk.range.until.get());
-        let body = Body::Chunk { from, to, services, bytes: &entries };
-        let place = link.append(&Message { partition, era, body });
-        progress.note_sent(chunk.range);
+        let send = |keyspace: &Keyspace, progress: &mut Progress, range: HashRange, entries: &Rope| {
+            let services = told(keyspace.served.within(range));
+            let bytes = entries.len() + SERVICE_BYTES * services.len();
+            let body =
+                Body::Chunk { from: range.from.get(), to: range.until.get(), services, bytes: entries };
+            progress.note_sent(range);
+            (link.append(&Message { partition, era, body }), bytes)
+        };
+        let (place, bytes) = send(keyspace, progress, chunk.range, &entries);
+        if parted.is_some() {
+            // Its former names go with it: renamed back to one that is missing, it would have to be sent again.
+            let vacant: Vec<_> = progress.places().filter(|&place| keyspace.is_vacant(place)).collect();
+            for place in vacant {
+                send(keyspace, progress, HashRange::place(place), &Rope::new());
+            }
+        }
         if progress.next().is_none() {
             let body = Body::Complete { path: history.path().into() };
             let sent = link.append(&Message { partition, era, body });
             copy.goes_live(link, sent);
         }
-        Some(Sent { what, bytes, keys: u64::from(chunk.entries), place })
+        Some(Sent { what, bytes: part.len() + bytes, keys: u64::from(chunk.entries), place })
     }
 }
 

@@ -6,8 +6,7 @@
 //! A stream goes through hash order once. A key that it has passed may be made of one that it has not reached (`RENAME`,
 //! `COPY`, `SMOVE`), so that the copy could not follow. Its place is *owed* then: the copy hears nothing more of it until
 //! it is sent anew, after all other places, in parts and at the pace of the stream.
-
-use std::collections::VecDeque;
+//! A collection that is renamed while its parts are sent arrives under its new name, wherever that stands.
 
 use korum_protocol::rope::Rope;
 
@@ -15,58 +14,58 @@ use super::effect::{Effect, Effects, Reach};
 use crate::env::mistake::{Mistake, makes};
 use crate::store::{HashPosition, HashRange, Keyspace};
 
-/// While so many places are owed, values are spelled out instead: each effect is looked for among them.
-const OWED_MAX: usize = 1024;
-/// So they are for good when a stream that was through has been prolonged so often: that of a key that is renamed again
-/// and again has to end too.
+/// While so many ranges are missing, values are spelled out instead: each effect is looked for among them.
+const MISSING_MAX: usize = 1024;
+/// So they are for good when a stream that was through has been prolonged so often: it has to end.
 const PROLONGED_MAX: usize = 64;
 
 /// What a copy that is streamed has.
 #[derive(Debug)]
 pub struct Progress {
-    /// Places before this one are there, unless they are owed.
-    next: HashPosition,
-    /// In the order in which they are sent.
-    owed: VecDeque<HashPosition>,
-    /// How many have come to be owed since nothing else was left.
+    /// All that it has not, in the order in which it is sent.
+    missing: Vec<HashRange>,
+    /// How many places have come to be owed when only single ones were left.
     prolonged: usize,
 }
 
-impl Progress {
+impl Default for Progress {
     /// Nothing was sent.
-    pub const START: Self = Self { next: HashPosition::START, owed: VecDeque::new(), prolonged: 0 };
+    fn default() -> Self {
+        Self { missing: vec![HashRange::ALL], prolonged: 0 }
+    }
+}
 
+impl Progress {
     /// Is the first chunk still to come?
     #[must_use]
     pub fn is_at_start(&self) -> bool {
-        self.next == HashPosition::START
+        self.missing == [HashRange::ALL]
     }
 
-    /// Has it been through hash order, so that only single places that are owed are left?
+    /// What is to be sent next; `None` when the copy has everything.
     #[must_use]
-    pub fn is_through(&self) -> bool {
-        self.next >= HashPosition::END
+    pub fn next(&self) -> Option<HashRange> {
+        self.missing.first().copied()
     }
 
-    /// Where the next chunk begins, until that is [sent](Self::note_sent); `None` when the copy has everything.
-    #[must_use]
-    pub fn next(&self) -> Option<HashPosition> {
-        if self.is_through() { self.owed.front().copied() } else { Some(self.next) }
+    /// The single places that are missing.
+    pub fn places(&self) -> impl Iterator<Item = HashPosition> {
+        self.missing.iter().filter(|range| range.is_place()).map(|range| range.from)
     }
 
-    /// The next chunk was sent, and had this range.
-    pub fn note_sent(&mut self, range: HashRange) {
-        if self.is_through() {
-            self.owed.pop_front();
-        } else {
-            self.next = range.until;
-        }
+    /// A chunk of this range was sent.
+    pub fn note_sent(&mut self, sent: HashRange) {
+        let around = |&HashRange { from, until }: &HashRange| {
+            [HashRange { from, until: until.min(sent.from) }, HashRange { from: from.max(sent.until), until }]
+        };
+        self.missing =
+            self.missing.iter().flat_map(around).filter(|range| range.from < range.until).collect();
     }
 
     /// What effects may refer to, if the copy understands all of them.
     #[must_use]
     pub fn reach(&self) -> Reach {
-        let may_owe = self.owed.len() < OWED_MAX && self.prolonged < PROLONGED_MAX;
+        let may_owe = self.missing.len() < MISSING_MAX && self.prolonged < PROLONGED_MAX;
         if may_owe { Reach::LargeValues } else { Reach::Key }
     }
 
@@ -80,8 +79,8 @@ impl Progress {
             }
             match at.zip(Effect::key_and_source(part.copied())) {
                 Some((at, (key, source))) if !self.has(keyspace.hash_position(source)) => {
-                    self.owed.push_back(at);
-                    self.prolonged += usize::from(self.is_through());
+                    self.prolonged += usize::from(self.missing.iter().all(|range| range.is_place()));
+                    self.missing.push(HashRange::place(at));
                     // What it has there would take the room of what is to come.
                     Effect::Delete { key }.encode(passing.copied_mut());
                 }
@@ -92,7 +91,7 @@ impl Progress {
     }
 
     fn has(&self, place: HashPosition) -> bool {
-        place < self.next && !self.owed.contains(&place)
+        !self.missing.iter().any(|range| range.contains(place))
     }
 }
 
@@ -111,8 +110,13 @@ mod tests {
         fn new() -> Self {
             let (keyspace, mut keys) = (Keyspace::new(7), [&b"a"[..], b"b", b"c", b"d"]);
             keys.sort_by_key(|key| keyspace.hash_position(key));
-            let progress = Progress { next: keyspace.hash_position(keys[2]), ..Progress::START };
+            let mut progress = Progress::default();
+            progress.note_sent(HashRange { until: keyspace.hash_position(keys[2]), ..HashRange::ALL });
             Self { keyspace, keys, progress }
+        }
+
+        fn send_next(&mut self) -> Option<HashPosition> {
+            self.progress.next().inspect(|range| self.progress.note_sent(*range)).map(|range| range.from)
         }
 
         fn copied(&self, from: usize, to: usize) -> Effect<'static> {
@@ -141,24 +145,29 @@ mod tests {
         stream
             .expect(Effect::Lent { key: first, from: second, index: 0 }, Some(Effect::Delete { key: first }));
         stream.expect(Effect::Clear, Some(Effect::Clear));
-        let [first, second, third] = [first, second, third].map(|key| stream.keyspace.hash_position(key));
-        for next in [third, second, first] {
-            assert_eq!(stream.progress.next(), Some(next));
-            stream.progress.note_sent(HashRange::ALL);
-        }
-        assert_eq!(stream.progress.next(), None);
+        let order = [third, second, first].map(|key| stream.keyspace.hash_position(key));
+        assert!(std::iter::from_fn(|| stream.send_next()).eq(order));
     }
 
     #[test]
-    fn a_key_that_is_renamed_for_ever_is_spelled_out_in_the_end() {
+    fn a_place_that_was_sent_ahead_is_there() {
+        let mut stream = Halfway::new();
+        let [third, fourth] = [2, 3].map(|key| stream.keyspace.hash_position(stream.keys[key]));
+        stream.progress.note_sent(HashRange::place(fourth));
+        stream.expect(stream.copied(3, 0), Some(stream.copied(3, 0)));
+        assert!(std::iter::from_fn(|| stream.send_next()).eq([third, fourth.next()]));
+    }
+
+    #[test]
+    fn a_key_that_is_copied_to_and_fro_for_ever_is_spelled_out_in_the_end() {
         let mut stream = Halfway::new();
         stream.expect(stream.copied(2, 0), Some(Effect::Delete { key: stream.keys[0] }));
-        stream.progress.note_sent(HashRange::ALL);
+        stream.send_next();
         for round in 1..=PROLONGED_MAX {
             assert_eq!(stream.progress.reach(), Reach::LargeValues);
             let (from, to) = (1 - round % 2, round % 2);
             stream.expect(stream.copied(from, to), Some(Effect::Delete { key: stream.keys[to] }));
-            stream.progress.note_sent(HashRange::ALL);
+            stream.send_next();
         }
         assert_eq!(stream.progress.reach(), Reach::Key);
     }

@@ -55,9 +55,7 @@ impl Keyspace {
                 }
             }
             Effect::Carried { from, stays, .. } => {
-                if let Some(Taken { value, deadline_ms }) = self.take_or_clone(self.place(from), stays) {
-                    self.put_value(place, value, deadline_ms, garbage);
-                } else {
+                if !self.carry(self.place(from), place, stays, garbage) {
                     tracing::error!(
                         "a key that the primary has renamed or copied is missing here, and so is its new name"
                     );
@@ -86,6 +84,15 @@ impl Keyspace {
             Effect::Overwrite { offset, bytes, .. } => self.overwrite(place, offset, bytes),
         }
         Some(place.position)
+    }
+
+    /// Gives value and deadline of one key to another, as [`Effect::Carried`] tells; false if the first is missing.
+    pub fn carry(&mut self, from: Place<'_>, to: Place<'_>, stays: bool, garbage: &mut Garbage) -> bool {
+        let mut carry = |keyspace: &mut Self| {
+            let taken = keyspace.take_or_clone(from, stays);
+            taken.map(|taken| keyspace.put_value(to, taken.value, taken.deadline_ms, garbage)).is_some()
+        };
+        if stays { carry(self) } else { self.rename_parts(from.key, to, carry) }
     }
 
     fn lend(&mut self, from: &[u8], index: usize, to: Place<'_>, garbage: &mut Garbage) {

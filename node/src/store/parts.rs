@@ -9,8 +9,8 @@
 //! other node's prefix equals this node's at every moment, in the same order, and nothing is kept here but how long it
 //! is. What happens behind it the later parts bring along. When the last part is there, the key's place in hash order
 //! follows as an ordinary chunk that names the collection instead of holding it; until then the other node has the
-//! key as it was. If the key ends or is replaced meanwhile, nothing more comes of it, and the chunk holds what is
-//! there then.
+//! key as it was. If it is renamed meanwhile, so is the prefix. If it ends or is replaced, nothing more comes of it, and
+//! the chunk holds what is there then.
 
 use korum_protocol::rope::Rope;
 
@@ -18,7 +18,7 @@ use super::collection::Change;
 use super::entry::EntryRef;
 use super::garbage::Garbage;
 use super::hash::{HashChange, HashRef};
-use super::keyspace::Keyspace;
+use super::keyspace::{Keyspace, Place};
 use super::list::{ListChange, ListRef};
 use super::position::HashPosition;
 use super::set::SetChange;
@@ -143,7 +143,29 @@ impl Keyspace {
     /// Is it still being copied, or has the key ended or been replaced?
     #[must_use]
     pub fn has_parts(&self, id: PartsId) -> bool {
-        self.leaving.iter().any(|leaving| leaving.id == id)
+        self.place_of_parts(id).is_some()
+    }
+
+    /// Where it stands now, if it is still being copied.
+    #[must_use]
+    pub fn place_of_parts(&self, id: PartsId) -> Option<HashPosition> {
+        self.leaving.iter().find(|leaving| leaving.id == id).map(|leaving| leaving.position)
+    }
+
+    /// Has `rename` give the value of one key to another; its copyings go on under the new name.
+    pub(super) fn rename_parts<R>(
+        &mut self,
+        from: &[u8],
+        to: Place<'_>,
+        rename: impl FnOnce(&mut Self) -> R,
+    ) -> R {
+        let renamed: Vec<_> = self.leaving.extract_if(.., |leaving| *leaving.key == *from).collect();
+        let result = rename(self);
+        for mut leaving in renamed {
+            Effect::Carried { key: to.key, from, stays: false }.encode(leaving.changes.copied_mut());
+            self.leaving.push(Leaving { key: to.key.into(), position: to.position, ..leaving });
+        }
+        result
     }
 
     /// Appends the next part to `out`, about `budget_bytes` and at least an item. True if it is the last one; `None`
@@ -216,10 +238,12 @@ impl Keyspace {
                 self.arriving = Some(Box::new(Arriving { key: key.into(), value }));
             }
             is_first = false;
-            let arriving = self.arriving.as_mut().filter(|arriving| effect.key() == Some(&arriving.key[..]));
+            let key = if let Effect::Carried { from, .. } = effect { Some(from) } else { effect.key() };
+            let arriving = self.arriving.as_mut().filter(|arriving| key == Some(&arriving.key[..]));
             let Some(arriving) = arriving else { return Err(EffectError::NotOfChunk) };
             match effect {
                 Effect::Collection { state, .. } if state.append_to(&mut arriving.value, source) => {}
+                Effect::Carried { key, stays: false, .. } => arriving.key = key.into(),
                 // What is empty now may get more.
                 Effect::Change { change, .. } => {
                     change.held(source, |change| change.apply(&mut arriving.value))

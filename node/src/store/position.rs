@@ -76,6 +76,18 @@ impl HashRange {
     /// Every position.
     pub const ALL: Self = Self { from: HashPosition::START, until: HashPosition::END };
 
+    /// That of one position.
+    #[must_use]
+    pub fn place(position: HashPosition) -> Self {
+        Self { from: position, until: position.next() }
+    }
+
+    /// Is it that of one position?
+    #[must_use]
+    pub fn is_place(self) -> bool {
+        self == Self::place(self.from)
+    }
+
     /// Whether `position` lies inside.
     #[must_use]
     pub fn contains(&self, position: HashPosition) -> bool {

@@ -72,9 +72,14 @@ impl Keyspace {
                 write(entry, out);
             }
         }
-        let until = position.next();
-        let next = (until < HashPosition::END).then_some(until);
-        Chunk { range: HashRange { from: position, until }, entries, next }
+        let range = HashRange::place(position);
+        Chunk { range, entries, next: (range.until < HashPosition::END).then_some(range.until) }
+    }
+
+    /// Does no key stand there?
+    #[must_use]
+    pub fn is_vacant(&self, position: HashPosition) -> bool {
+        self.table.at(position).next().is_none()
     }
 
     /// Appends the full state of the entries at `places` to `out` and returns their number; `None`, with anything

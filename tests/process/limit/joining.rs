@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::resp::Reply;
 use korum_tests::harness::wait::until;
 
 use super::brim::{LIMIT, assert_within_the_tenth, fill_without_eviction, limit};
@@ -141,11 +142,15 @@ fn a_collection_that_fills_its_nodes_is_renamed_while_it_is_copied() {
         assert!(client.call(&format!("RENAME {{tag}}{name} {{tag}}{}", name + 1)).expect("RENAME").is_ok());
     }
     assert!(client.call("CONFIG SET rebalance-bytes-per-second 0").expect("CONFIG").is_ok());
+    // Far more often than it can be copied.
+    until("the copy goes on while it is renamed", PATIENCE, || {
+        let renamed = run(&mut client, "MULTI;RENAME {tag}40 {tag}0;RENAME {tag}0 {tag}40;EXEC", 0);
+        assert!(renamed.items().iter().all(Reply::is_ok), "{renamed:?}");
+        let used = cluster.client(1).figure("used_memory");
+        (used > 3_500 * 60_000).then_some(()).ok_or_else(|| format!("{used} bytes are used"))
+    });
     cluster.wait_ready(PATIENCE);
-    for node in 0..2 {
-        assert_within_the_tenth(&cluster, node);
-        assert!(cluster.client(node).figure("used_memory") > LIMIT / 4 * 3, "node {node} has it");
-    }
+    (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
     assert_eq!(client.call("LLEN {tag}40").expect("LLEN").integer(), Some(3_500));
     assert_eq!(client.call("DBSIZE").expect("DBSIZE").integer(), Some(1));
 }

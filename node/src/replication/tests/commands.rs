@@ -86,13 +86,17 @@ impl Sim {
                     effects.push(Some(position), &effect);
                 });
             }
-            if what % 4 == 1 && primary.reach().covers_other_keys() && keyspace.contains(&key) {
-                let other = twin(kind);
+            let (from, to) = if item % 3 == 0 { (twin(kind), key) } else { (key, twin(kind)) };
+            if what % 4 == 1 && primary.reach().covers_other_keys() && keyspace.contains(&from) {
+                let stays = what % 16 < 8;
                 let effect = match kind {
-                    Kind::Set if what % 8 == 1 => Effect::Lent { key: &other, from: &key, index: 0 },
-                    _ => Effect::Carried { key: &other, from: &key, stays: true },
+                    Kind::Set if what % 16 == 1 => Effect::Lent { key: &to, from: &from, index: 0 },
+                    _ => Effect::Carried { key: &to, from: &from, stays },
                 };
                 effects.push(keyspace.apply(&effect, &Source::none(), &mut Garbage::default()), &effect);
+                if !stays {
+                    effects.delete(keyspace.place(&from));
+                }
             }
             let picks =
                 [Pick::Rank(item.into()), Pick::Highest, Pick::Drawn(self.next_value), Pick::Index(1)];
