@@ -197,6 +197,13 @@ impl Primary {
         !self.copies.is_empty()
     }
 
+    /// Is a copy to be begun at `node`, as a map of this membership epoch wants it? Not if this has taken its role by
+    /// another one: a node that is not wanted any more would not answer, and not be asked again when it is wanted anew.
+    #[must_use]
+    pub fn lacks_copy(&self, node: NodeId, membership_epoch: Epoch) -> bool {
+        self.membership_epoch == membership_epoch && self.copies.iter().all(|copy| copy.node != node)
+    }
+
     /// What the next effects may refer to.
     #[must_use]
     pub fn reach(&self) -> Reach {

@@ -33,8 +33,8 @@ impl Sim {
             return;
         }
         for task in &tasks {
-            let is_known = primary.copies.iter().any(|copy| copy.node == task.target);
-            if !is_known && book.link(task.target, task.incarnation).is_some() {
+            let is_lacking = primary.lacks_copy(task.target, task.membership_epoch);
+            if is_lacking && book.link(task.target, task.incarnation).is_some() {
                 primary.copies.push(PeerCopy::new(task.target, task.incarnation, false));
             }
         }
