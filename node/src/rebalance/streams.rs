@@ -2,7 +2,7 @@
 //!
 //! For: sending a little at a time, as far as throttle, windows and the memory of targets allow, without a look at any
 //! other partition.
-//! Not here: finding those that wait (`execute`), what a chunk is (`replication::primary`), room for a long one (`asking`).
+//! Not here: finding those that wait (`execute`), what a chunk is (`replication::feed`), room for a long one (`asking`).
 
 use std::sync::Arc;
 use std::time::Duration;

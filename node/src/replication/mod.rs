@@ -10,6 +10,7 @@ pub mod follow;
 pub mod history;
 pub mod copies;
 pub mod progress;
+mod feed;
 mod outbox;
 pub mod primary;
 pub mod waits;

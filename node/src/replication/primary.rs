@@ -2,7 +2,8 @@
 //!
 //! For: sequencing effects, feeding the copies, and saying which acknowledgements an answer waits for.
 //! Pure but for appending to links, which never waits.
-//! Not here: how far a copy is (`copies`, `progress`), locks, sockets, proposals (`rebalance`), role changes (`transition`).
+//! Not here: how far a copy is (`copies`), what one that is streamed is sent (`feed`), locks, sockets,
+//! proposals (`rebalance`), role changes (`transition`).
 
 use std::sync::Arc;
 
@@ -14,9 +15,10 @@ use super::answer::{Compared, Standing};
 use super::copies::{Copies, PeerCopy, Stage};
 use super::credit::Balance;
 use super::effect::{Effects, REACH_SINCE, Reach};
+use super::feed::Feed;
 use super::history::History;
 use super::link::{Link, Place};
-use super::message::{Body, Message, SERVICE_BYTES};
+use super::message::{Body, Message};
 use super::progress::Progress;
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
@@ -25,7 +27,7 @@ use crate::env::mistake::{Mistake, makes};
 use crate::store::parts::Budget;
 use crate::store::served::Service;
 use crate::store::waiting::Waiting;
-use crate::store::{HashPosition, HashRange, Keyspace};
+use crate::store::{HashPosition, Keyspace};
 
 /// Bytes of one chunk: read under the partition's lock in well under a millisecond.
 pub const CHUNK_BYTES: usize = 64 << 10;
@@ -170,20 +172,7 @@ impl Primary {
                     *sent = link.append_as(&Message { partition, era, body }, effects.may_take_long());
                 }
                 Stage::Streaming { link, progress, parts } => {
-                    let passing = progress.pass(effects, keyspace);
-                    if !passing.is_empty() {
-                        let body = Body::Passing { bytes: &passing };
-                        link.append_as(&Message { partition, era, body }, effects.may_take_long());
-                    }
-                    if let Some(changes) = parts.and_then(|id| keyspace.take_part_changes(id)) {
-                        let body = Body::Part { begins: false, bytes: &changes };
-                        link.append(&Message { partition, era, body });
-                    }
-                    if parts.take_if(|id| !keyspace.has_parts(*id)).is_some() {
-                        // Its parts are dropped there now: the next chunk may wait for their room.
-                        let body = Body::Part { begins: true, bytes: &Rope::new() };
-                        link.append(&Message { partition, era, body });
-                    }
+                    Feed { link, partition, era, progress, parts, keyspace }.pass(effects);
                 }
                 Stage::Unlinked | Stage::Comparing { .. } | Stage::Behind { .. } => {}
             }
@@ -349,68 +338,13 @@ impl Primary {
                 Stage::Streaming { link: Arc::clone(&link), progress: Progress::default(), parts: None };
         }
         let Stage::Streaming { progress, parts, .. } = &mut copy.stage else { return None };
-        let next = progress.next()?;
-        let is_first = progress.is_at_start() && parts.is_none();
-        // What was being sent in parts may be gone, or stand elsewhere.
-        let parted = parts.and_then(|id| keyspace.place_of_parts(id));
-        let (from, begins) = (parted.unwrap_or(next.from), parted.is_none());
-        if begins {
-            *parts = keyspace.begin_parts(from, budget);
-        }
-        let what = match (is_first, *parts) {
-            (true, _) => Piece::FirstChunk,
-            (false, None) => Piece::NextChunk,
-            (false, Some(_)) => Piece::Part,
-        };
-        let (mut entries, mut part) = (Rope::new(), Rope::new());
-        let chunk = match *parts {
-            None => {
-                let chunk = if next.is_place() {
-                    keyspace.read_place(from, None, &mut entries)
-                } else {
-                    keyspace.read_chunk(from, budget.chunk_bytes, &mut entries)
-                };
-                fits(entries.len()).then_some(chunk)?
-            }
-            Some(id) => {
-                let Some(is_last) = keyspace.read_part(id, budget.chunk_bytes, &mut part, fits) else {
-                    if begins {
-                        keyspace.keep_parts(|other| other != id);
-                        *parts = None;
-                    }
-                    return None;
-                };
-                let body = Body::Part { begins, bytes: &part };
-                let place = link.append(&Message { partition, era, body });
-                if !is_last {
-                    return Some(Sent { what, bytes: part.len(), keys: 0, place });
-                }
-                *parts = None;
-                keyspace.read_place(from, Some(id), &mut entries)
-            }
-        };
-        let send = |keyspace: &Keyspace, progress: &mut Progress, range: HashRange, entries: &Rope| {
-            let services = told(keyspace.served.within(range));
-            let bytes = entries.len() + SERVICE_BYTES * services.len();
-            let body =
-                Body::Chunk { from: range.from.get(), to: range.until.get(), services, bytes: entries };
-            progress.note_sent(range);
-            (link.append(&Message { partition, era, body }), bytes)
-        };
-        let (place, bytes) = send(keyspace, progress, chunk.range, &entries);
-        if parted.is_some() {
-            // Its former names go with it: renamed back to one that is missing, it would have to be sent again.
-            let vacant: Vec<_> = progress.places().filter(|&place| keyspace.is_vacant(place)).collect();
-            for place in vacant {
-                send(keyspace, progress, HashRange::place(place), &Rope::new());
-            }
-        }
+        let sent = Feed { link: &link, partition, era, progress, parts, keyspace }.send_next(budget, fits)?;
         if progress.next().is_none() {
             let body = Body::Complete { path: history.path().into() };
-            let sent = link.append(&Message { partition, era, body });
-            copy.goes_live(link, sent);
+            let completed = link.append(&Message { partition, era, body });
+            copy.goes_live(link, completed);
         }
-        Some(Sent { what, bytes: part.len() + bytes, keys: u64::from(chunk.entries), place })
+        Some(sent)
     }
 }
 
@@ -440,7 +374,7 @@ fn repair<'a>(
 }
 
 /// What is told of the commands that were served.
-fn told(services: Vec<Service>) -> Vec<Service> {
+pub(super) fn told(services: Vec<Service>) -> Vec<Service> {
     if makes(Mistake::ForgottenServices) { Vec::new() } else { services }
 }
 

@@ -1,7 +1,7 @@
 //! How far a copy has been streamed.
 //!
 //! For: which places of the partition it has, so which effects it is told, and what is read for it next.
-//! Not here: reading and sending (`primary`), how far a large collection was sent (`store::parts`).
+//! Not here: reading and sending (`feed`), how far a large collection was sent (`store::parts`).
 //!
 //! A stream goes through hash order once. A key that it has passed may be made of one that it has not reached (`RENAME`,
 //! `COPY`, `SMOVE`), so that the copy could not follow. Its place is *owed* then: the copy hears nothing more of it until

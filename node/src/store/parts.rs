@@ -1,7 +1,7 @@
 //! Large collections, copied to another node a part at a time, while they are written.
 //!
 //! For: what makes a collection too large to be copied at once, how far it was, and what has arrived of one.
-//! Not here: the bytes of a part (`replication::effect::part`), which part is sent when (`replication::primary`).
+//! Not here: the bytes of a part (`replication::effect::part`), which part is sent when (`replication::feed`).
 //!
 //! A collection has an order that follows from its changes alone. Parts are its items in this order, so what was sent
 //! is always a *prefix* of it, which the other node builds up beside the key. A change is done there too as far as it

@@ -35,6 +35,8 @@ impl Sim {
         for task in &tasks {
             let is_lacking = primary.lacks_copy(task.target, task.membership_epoch);
             if is_lacking && book.link(task.target, task.incarnation).is_some() {
+                let wanted = &self.views[node.adopted].row(PARTITION).replica_set;
+                assert!(task.already_holds || wanted.contains(&task.target), "it would not answer: {task:?}");
                 primary.copies.push(PeerCopy::new(task.target, task.incarnation, false));
             }
         }
