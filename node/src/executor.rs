@@ -120,6 +120,16 @@ pub async fn blocking<T>(work: impl FnOnce() -> T) -> Result<T, tokio::task::Joi
     Ok(work())
 }
 
+/// Stops the thread of what [`blocking`] runs for so long. False in a simulation, where nothing would happen meanwhile.
+#[must_use]
+pub fn pause(time: Duration) -> bool {
+    let is_real = cfg!(not(feature = "sim"));
+    if is_real {
+        std::thread::sleep(time);
+    }
+    is_real
+}
+
 /// Runs `work` where [`blocking`] does if it `is_long`, and else here and now.
 pub async fn aside_if<T: Send + 'static>(is_long: bool, work: impl FnOnce() -> T + Send + 'static) -> T {
     if is_long { blocking(work).await.expect("that thread ends only with this one") } else { work() }

@@ -1,7 +1,7 @@
 //! The memory limit: what goes and what stays, what is refused, and that memory keeps to it.
 //!
 //! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit; `scratch`, with
-//! writes that copy them; `promise`, where a replica has less room for them than its primary; `joining`, where a new
+//! writes that copy them; `leeway`, with those that make them; `promise`, where a replica has less room for them than its primary; `joining`, where a new
 //! node has less room than its share takes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +15,7 @@ use korum_tests::harness::{alone, wait};
 mod brim;
 mod copies;
 mod joining;
+mod leeway;
 mod promise;
 mod scratch;
 

@@ -131,3 +131,31 @@ fn who_is_gone_takes_nothing_and_who_only_listens_gets_the_answer() {
         assert!(cluster.client(node).call("DEL {t}list").is_ok());
     }
 }
+
+#[test]
+fn more_than_clients_may_hold_is_popped_through_another_node_and_nothing_is_lost() {
+    const ITEMS: usize = 12;
+    let _alone = alone();
+    let cluster = Cluster::start_with(3, &["--maxmemory-clients", "32mb"]);
+    let keys = [1, 2, 0].map(|node| cluster.key_of("list", node));
+    let item = |key: usize, number: usize| format!("{key}:{number}:").into_bytes().repeat(750_000);
+    // The first node's come first, so that the second one's would pile up behind them.
+    let order = || (0..keys.len()).flat_map(|key| (0..ITEMS).map(move |number| (key, number)));
+    let mut client = cluster.client(0);
+    for (key, number) in order() {
+        let reply = client.call_bytes(&[b"RPUSH", keys[key].as_bytes(), &item(key, number)]).expect("RPUSH");
+        assert_eq!(reply.integer(), Some(number as i64 + 1));
+    }
+    let pops = order().map(|(key, _)| format!("LPOP {0}\r\nLLEN {0}\r\n", keys[key]));
+    let mut client = cluster.client(0);
+    client.send(pops.collect::<String>().as_bytes()).expect("the pipeline");
+    let mut other = cluster.client(1);
+    let mut left =
+        || keys.iter().filter_map(|key| other.call(&format!("LLEN {key}")).ok()?.integer()).sum::<i64>();
+    for (read, (key, number)) in order().enumerate() {
+        assert!(client.reply().expect("an item").text().as_bytes() == item(key, number), "{key}:{number}");
+        assert_eq!(client.reply().expect("a length").integer(), Some((ITEMS - 1 - number) as i64));
+        let ahead = (keys.len() * ITEMS - 1 - read) as i64 - left();
+        assert!(ahead <= 8, "{ahead} items are popped and not read");
+    }
+}

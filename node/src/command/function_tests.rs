@@ -62,6 +62,7 @@ impl Room {
                 now_ms: 1_700_000_000_000,
                 is_full: false,
                 growth_max: u64::MAX,
+                leeway: None,
                 allowance: Allowance::ANY,
                 random: &mut self.random,
                 effects: &mut effects,

@@ -46,7 +46,7 @@ const KEYS_BYTES_MIN: usize = 1 << 20;
 const TRIED_BYTES_MIN: usize = 128;
 
 /// What a member of a collection takes beside its state, bytes.
-const MEMBER_BYTES: usize = 32;
+pub(super) const MEMBER_BYTES: usize = 32;
 /// So many keys of a command are named: an eviction compares each of them with all of their partition's.
 const STORED_KEYS_MAX: usize = 64;
 

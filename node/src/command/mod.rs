@@ -16,6 +16,7 @@ use crate::env::random::Random;
 use crate::replication::effect::{Effect, Effects, Reach};
 use crate::script::Scripts;
 use crate::store::keyspace::{Keyspace, Place, seconds};
+use crate::store::limit::Leeway;
 use crate::store::{
     Change, Classes, Collection, EntryRef, Garbage, Item, Kind, Open, Source, StringRef, StringValue, Value,
     ValueRef,
@@ -28,6 +29,7 @@ pub mod names;
 mod later;
 mod lengthy;
 mod removal;
+mod result;
 // About keys, under a partition's lock.
 pub mod bitmap;
 pub mod blocking;
@@ -100,8 +102,10 @@ pub struct Call<'a> {
     pub now_ms: u64,
     /// Memory is used up: a script or a transaction may run nothing that needs more.
     pub is_full: bool,
-    /// Bytes by which a script may make strings grow ([`growth`]): no room can be made while it runs.
+    /// Bytes by which a script may make strings grow ([`growth`]), though it has written.
     pub growth_max: u64,
+    /// Where a write gets memory that was not foreseen; none without a limit.
+    pub leeway: Option<&'a dyn Leeway>,
     /// How long the answer of a pop may be.
     pub allowance: Allowance,
     /// The worker's source of chance.
@@ -143,6 +147,7 @@ impl<'a> Call<'a> {
             now_ms: self.now_ms,
             is_full: self.is_full,
             growth_max: self.growth_max,
+            leeway: self.leeway,
             allowance: self.allowance,
             random: self.random,
             effects: self.effects,

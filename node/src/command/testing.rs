@@ -1,7 +1,9 @@
 //! Drives commands directly, one keyspace and a clock that stands still unless told.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use korum_protocol::command::resolve::wrong_arity;
@@ -14,6 +16,7 @@ use super::{Allowance, Call, Looks, Names};
 use crate::dispatch::execute;
 use crate::env::random::Random;
 use crate::replication::effect::{Effect, Effects, Reach};
+use crate::store::limit::{Denied, Leeway, Want};
 use crate::store::{Classes, Collection, Garbage, Keyspace, Notice, Set, SetRef, Source, StringRef};
 
 /// The moment at which tests begin, Unix ms.
@@ -41,6 +44,39 @@ pub struct Bench {
     /// Bytes of its effects.
     pub told: usize,
     pub allowance: Allowance,
+    pub leeway: Option<Within>,
+}
+
+/// Leeway up to so many bytes, and any for what goes on.
+pub struct Within {
+    bytes: usize,
+    /// The most that it was asked for.
+    pub most: Cell<usize>,
+    denial: Cell<Option<Denied>>,
+}
+
+impl Within {
+    pub fn new(bytes: usize) -> Self {
+        Self { bytes, most: Cell::new(0), denial: Cell::new(None) }
+    }
+
+    fn lent(&self) -> &dyn Leeway {
+        self
+    }
+}
+
+impl Leeway for Within {
+    fn grant(&self, Want { held, more, goes_on }: Want) -> Result<Duration, Denied> {
+        self.most.set(self.most.get().max(held + more));
+        if !goes_on && held + more > self.bytes {
+            self.denial.set(Some(Denied::NoRoom));
+        }
+        self.denial().map_or(Ok(Duration::ZERO), Err)
+    }
+
+    fn denial(&self) -> Option<Denied> {
+        self.denial.get()
+    }
 }
 
 impl Bench {
@@ -60,6 +96,7 @@ impl Bench {
             copied: 0,
             told: 0,
             allowance: Allowance::ANY,
+            leeway: None,
         }
     }
 
@@ -84,6 +121,7 @@ impl Bench {
             now_ms: self.now_ms,
             is_full: false,
             growth_max: u64::MAX,
+            leeway: self.leeway.as_ref().map(Within::lent),
             allowance: self.allowance,
             random: &mut self.random,
             effects: &mut effects,

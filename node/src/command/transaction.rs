@@ -20,7 +20,7 @@ use crate::dispatch::execute;
 use crate::replication::history::History;
 use crate::store::Keyspace;
 use crate::store::database::{split, stored};
-use crate::store::limit::OUT_OF_MEMORY;
+use crate::store::limit::{Leeway, OUT_OF_MEMORY};
 
 /// Bytes of effects after which the commands of a unit that write are refused: with what one more command can make of
 /// its values, they still fit into one message. A unit of plain writes stays under it, since its request does.
@@ -54,8 +54,9 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
     if call.is_full
         && unit.commands().any(|args| resolve(&args).is_ok_and(|spec| spec.flags.contains(Flags::DENYOOM)))
     {
-        return call.reply.error(&format!("EXECABORT Transaction discarded because of: {OUT_OF_MEMORY}"));
+        return abort_for_memory(call);
     }
+    let head = call.reply.mark();
     call.reply.array(unit.count());
     let start = call.reply.mark();
     let (marks_access, mut database) = (call.looks.marks_access, call.names.database());
@@ -81,11 +82,21 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
                 }
             }
         }
+        if call.leeway.and_then(Leeway::denial).is_some() {
+            // Nothing was written, and what follows may count on this one.
+            call.reply.take_back(head);
+            call.effects.notices.clear();
+            return abort_for_memory(call);
+        }
         if call.reply.written_since(start) > BULK_BYTES_MAX {
             call.reply.take_back(before);
             call.reply.error(REPLY_TOO_LARGE);
         }
     }
+}
+
+fn abort_for_memory(call: &mut Call<'_>) {
+    call.reply.error(&format!("EXECABORT Transaction discarded because of: {OUT_OF_MEMORY}"));
 }
 
 /// May a key have changed that the transaction watches?

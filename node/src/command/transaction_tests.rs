@@ -50,6 +50,7 @@ impl Room {
             now_ms: self.now_ms,
             is_full: false,
             growth_max: u64::MAX,
+            leeway: None,
             allowance: self.allowance,
             random: &mut Random::seed_from_u64(1),
             effects: &mut effects,

@@ -49,8 +49,11 @@ impl Batch {
 
     /// Commands that only read, on a node that lost its lease or its role meanwhile: to be run again.
     pub(super) fn to_repeat(&self) -> impl Iterator<Item = usize> + '_ {
-        let commands = self.commands.iter().enumerate();
-        commands.filter(|(_, command)| command.failure == Some(Failure::Again)).map(|(at, _)| at)
+        self.of_part().filter(|(_, command)| command.failure == Some(Failure::Again)).map(|(at, _)| at)
+    }
+
+    fn of_part(&self) -> impl Iterator<Item = (usize, &CommandReply)> {
+        self.commands.iter().enumerate().take(self.part.end).skip(self.part.start)
     }
 
     /// Where a command's request stands in the batch's input, and the protocol its reply is to speak.
@@ -59,7 +62,7 @@ impl Batch {
         (self.commands[command].request.clone(), self.commands[command].caller)
     }
 
-    /// Appends all replies to `to`; `repeated` gives the replies of `to_repeat`.
+    /// Appends the replies that are ready to `to`; `repeated` gives the replies of `to_repeat`.
     pub fn assemble(&self, to: &mut Rope, repeated: impl FnMut(usize) -> Option<Rope>) {
         self.assemble_telling(to, repeated, |_, _| {});
     }
@@ -71,8 +74,8 @@ impl Batch {
         mut repeated: impl FnMut(usize) -> Option<Rope>,
         mut tell_error: impl FnMut(usize, &[u8]),
     ) {
-        let mut tasks = self.tasks.as_slice();
-        for (at, command) in self.commands.iter().enumerate() {
+        let mut tasks = &self.tasks[self.tasks.partition_point(|task| task.command < self.part.start)..];
+        for (at, command) in self.of_part() {
             let count = tasks.iter().take_while(|task| task.command == at).count();
             let (mine, rest) = tasks.split_at(count);
             tasks = rest;
@@ -92,8 +95,19 @@ impl Batch {
 
     /// Lets go of replies that were put together: what a client does not read counts as its own only if nobody else has it.
     pub fn forget_replies(&mut self) {
-        self.out.clear();
-        self.tasks.clear();
+        if !self.is_unfinished() {
+            self.out.clear();
+            return self.tasks.clear();
+        }
+        self.task_bytes = 0;
+        for task in &mut self.tasks {
+            match &mut task.state {
+                TaskState::Done(reply) if task.command < self.part.end => *reply = Rope::new(),
+                TaskState::Done(reply) => self.task_bytes += reply.len(),
+                TaskState::Pending | TaskState::Sent | TaskState::Failed => {}
+            }
+        }
+        self.part = self.part.end..usize::MAX;
     }
 
     /// The answers of a forwarded batch, one for each command.

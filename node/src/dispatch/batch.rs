@@ -56,8 +56,10 @@ pub struct Batch {
     /// Partitions with a command that could not run yet: later commands on them wait behind it.
     pub(super) blocked: Vec<PartitionId>,
     pub(super) scratch: Rope,
-    /// Bytes of the replies of tasks so far.
+    /// Bytes of the replies of tasks that it holds.
     pub(super) task_bytes: usize,
+    /// The commands whose replies are put together next; all, unless it [is answered in parts](Self::finish_part).
+    pub(super) part: Range<usize>,
     /// How long its commands have taken, as far as that was foreseen or measured.
     pub(super) effort: Duration,
     /// When it began, and at what effort the clock is asked how much that really is.
@@ -115,6 +117,7 @@ impl Batch {
             blocked: Vec::new(),
             scratch: Rope::new(),
             task_bytes: 0,
+            part: 0..usize::MAX,
             effort: Duration::ZERO,
             timed: Default::default(),
             parking: None,
@@ -174,6 +177,7 @@ impl Batch {
         self.waits.clear();
         self.blocked.clear();
         self.task_bytes = 0;
+        self.part = 0..usize::MAX;
         self.effort = Duration::ZERO;
         self.short = 0;
         self.has_async = false;

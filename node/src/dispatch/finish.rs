@@ -41,18 +41,30 @@ impl Batch {
     /// every round moves on in which other nodes have answered something.
     ///
     /// Dropping this loses the replies, never the writes.
-    pub async fn finish(&mut self, node: &Arc<Node>, input: &[u8], mut deadline: Tick) -> Tick {
+    pub async fn finish(&mut self, node: &Arc<Node>, input: &[u8], deadline: Tick) -> Tick {
+        self.finish_part(node, input, deadline, usize::MAX).await
+    }
+
+    /// The same, but it returns once it holds `most` bytes of replies from other nodes and some can be written. Then it
+    /// [is unfinished](Self::is_unfinished), and this is to be called again behind [`Self::forget_replies`].
+    pub async fn finish_part(
+        &mut self,
+        node: &Arc<Node>,
+        input: &[u8],
+        mut deadline: Tick,
+        most: usize,
+    ) -> Tick {
         let published = std::mem::take(&mut self.published);
         if published.is_empty() {
-            deadline = self.run_tasks(node, input, deadline).await;
+            deadline = self.run_tasks(node, input, deadline, most).await;
         } else {
             let counts;
             if published.iter().all(|it| it.is_delivered) {
-                let run = self.run_tasks(node, input, deadline);
+                let run = self.run_tasks(node, input, deadline, usize::MAX);
                 (counts, deadline) = tokio::join!(publish::spread(node, &published), run);
             } else {
                 // What was published after a command that runs elsewhere.
-                deadline = self.run_tasks(node, input, deadline).await;
+                deadline = self.run_tasks(node, input, deadline, usize::MAX).await;
                 counts = publish::spread(node, &published).await;
             }
             self.count_receivers(&published, &counts);
@@ -62,8 +74,14 @@ impl Batch {
         deadline
     }
 
+    /// Are there commands behind those whose replies can be put together?
+    #[must_use]
+    pub fn is_unfinished(&self) -> bool {
+        self.part.end < self.commands.len()
+    }
+
     /// Runs what is not done yet, and waits for what was done to be on every holder.
-    async fn run_tasks(&mut self, node: &Arc<Node>, input: &[u8], mut deadline: Tick) -> Tick {
+    async fn run_tasks(&mut self, node: &Arc<Node>, input: &[u8], mut deadline: Tick, most: usize) -> Tick {
         let joined = self.join_request().await;
         let began = node.clock().now();
         if let Some(bytes) = joined {
@@ -71,19 +89,19 @@ impl Batch {
             self.run_pending(node, input);
         }
         let patience = deadline.since(began);
-        let mut pause = LOOK_SOON;
+        let (mut pause, mut has_progressed) = (LOOK_SOON, true);
         loop {
             self.confirm(node);
             let view = node.view();
-            let sent = self.send(node, &view, input);
+            // Replies that cannot be written yet would add up. While a node does not answer, that has to be.
+            let is_full = has_progressed && self.task_bytes >= most;
+            let sent = self.send(node, &view, input, is_full.then(|| self.first_pending()).flatten());
             self.settle(node, deadline).await;
-            let mut has_progressed = false;
+            has_progressed = false;
             for round in sent {
                 has_progressed |= self.receive(node, round, deadline).await;
             }
-            if !self.has_pending() {
-                break;
-            }
+            let Some(pending) = self.first_pending() else { break };
             if self.wants_turn() {
                 self.take_turn(node, input).await;
                 if !self.wants_turn() && self.has_pending() {
@@ -93,8 +111,12 @@ impl Batch {
                 deadline = deadline.max(node.clock().now() + patience);
                 continue;
             }
-            if has_progressed {
-                // Who hands back what comes behind slow reads works on them, one after the other.
+            if self.task_bytes >= most && pending > self.part.start {
+                self.part.end = pending;
+                break;
+            }
+            if has_progressed || is_full {
+                // Who hands back what comes behind slow reads works on them, one after the other; or some were not asked.
                 deadline = deadline.max(node.clock().now() + patience);
             } else if node.clock().now() >= deadline {
                 self.give_up();
@@ -131,7 +153,12 @@ impl Batch {
     }
 
     pub(super) fn has_pending(&self) -> bool {
-        self.tasks.iter().any(|task| task.state == TaskState::Pending)
+        self.first_pending().is_some()
+    }
+
+    /// The first command of which something is still to be run or sent.
+    fn first_pending(&self) -> Option<usize> {
+        self.tasks.iter().find(|task| task.state == TaskState::Pending).map(|task| task.command)
     }
 
     pub(super) fn fail_task(&mut self, at: usize, failure: Failure) {

@@ -18,7 +18,7 @@ use super::blocking::park::{self, Ground, Outcome};
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
-use super::room::{Need, RoomMade, Which, allowance, room_for};
+use super::room::{Need, RoomMade, Which, allowance, room_for, scratch_made};
 use super::route::Port;
 use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
@@ -31,7 +31,7 @@ use crate::replication::effect::Reach;
 use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
 use crate::store::allocator::SHORT_BYTES_MAX;
-use crate::store::limit::Room;
+use crate::store::limit::{Denied, Leeway, Room, Stretch};
 use crate::store::partition::Role;
 use crate::store::partitions::Held;
 
@@ -134,13 +134,18 @@ impl Batch {
         true
     }
 
-    /// As [`Self::execute_held`]; under a memory limit it notes what the command has brought.
+    /// As [`Self::execute_held`]; under a memory limit a write has leeway, and what it has brought is noted.
     #[inline]
     fn execute_weighed(&mut self, node: &Node, held: &mut Held<'_>, visit: &Visit<'_>) -> bool {
         let limit = node.live.maxmemory();
-        let foreseen = visit.known.filter(|_| limit > 0).map(|known| held.keyspace.memory_bytes() + known);
-        let has_run = self.execute_held(node, held, visit);
-        if has_run && let Some(foreseen) = foreseen {
+        let Some(known) = visit.known.filter(|_| limit > 0) else {
+            return self.execute_held(node, held, visit, None);
+        };
+        let foreseen = held.keyspace.memory_bytes() + known;
+        let scratch = scratch_made(visit.spec, visit.args, self.room_made_for((visit.command, visit.id)));
+        let stretch = Stretch::new(node, foreseen + scratch, visit.may_take_long);
+        let has_run = self.execute_held(node, held, visit, Some(&stretch));
+        if has_run {
             let (id, surplus) = (visit.spec.id, held.keyspace.memory_bytes().saturating_sub(foreseen));
             node.limit.surplus.note(id, surplus, limit);
             if visit.may_take_long {
@@ -151,7 +156,13 @@ impl Batch {
     }
 
     /// What is done under the lock.
-    fn execute_held(&mut self, node: &Node, guard: &mut Held<'_>, visit: &Visit<'_>) -> bool {
+    fn execute_held(
+        &mut self,
+        node: &Node,
+        guard: &mut Held<'_>,
+        visit: &Visit<'_>,
+        leeway: Option<&dyn Leeway>,
+    ) -> bool {
         let &Visit { command, id, spec, args, caller, into, may_take_long, .. } = visit;
         let is_write = spec.flags.contains(Flags::WRITE);
         if self.is_given_up() {
@@ -212,7 +223,15 @@ impl Batch {
         let reply = ReplyWriter::holding(out, caller.version);
         let mut call =
             self.means.call(node, *args, &names, &mut partition.keyspace, &mut self.effects, reply);
+        call.leeway = leeway;
         execute::run_on(spec.id, &mut call, &mut partition.history);
+        if leeway.and_then(Leeway::denial) == Some(Denied::NotHere) {
+            debug_assert_eq!(self.effects.count(), 0, "what has written goes on");
+            out.truncate(start);
+            self.effects.clear();
+            self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command), need: None });
+            return false;
+        }
         if let Some(parking) = parking {
             let (keyspace, now_ms) = (&mut partition.keyspace, self.means.now_ms);
             if park::is_nothing(out.copied_since(start)) {

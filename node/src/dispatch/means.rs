@@ -51,6 +51,7 @@ impl Means {
             now_ms: *now_ms,
             is_full: *is_full,
             growth_max: *growth_max,
+            leeway: None,
             allowance: *allowance,
             random,
             effects,

@@ -54,8 +54,15 @@ pub(super) struct Sent {
 impl Batch {
     /// Sends pending tasks to the nodes of their partitions, in one frame for each node: as many as are of the same kind
     /// of caller and fit a frame that is not cut, or one that is longer. The others wait for the next round: the other
-    /// node may hand something of this one back, and then they must not overtake it.
-    pub(super) fn send(&mut self, node: &Node, view: &View, input: &[u8]) -> SmallVec<[Sent; TARGETS]> {
+    /// node may hand something of this one back, and then they must not overtake it. With `only_for`, no nodes are
+    /// asked but those of that command.
+    pub(super) fn send(
+        &mut self,
+        node: &Node,
+        view: &View,
+        input: &[u8],
+        only_for: Option<usize>,
+    ) -> SmallVec<[Sent; TARGETS]> {
         let mut frames = SmallVec::<[Frame; TARGETS]>::new();
         for (at, task) in self.tasks.iter().enumerate() {
             let caller = &self.commands[task.command].caller;
@@ -70,6 +77,7 @@ impl Batch {
                         || REQUEST_HEADER_BYTES + frame.requests.len() + size > FRAME_BYTES;
                     frame
                 }
+                None if only_for.is_some_and(|command| command != task.command) => continue,
                 None => {
                     // Room for as many like it as there may be.
                     let room = (size * (self.tasks.len() - at)).min(FIRST_BYTES);

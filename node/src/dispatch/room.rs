@@ -11,6 +11,7 @@ use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::resp::Args;
 
 use super::caller::Caller;
+use super::forwarded::is_unit;
 use super::route::Port;
 use crate::command::{Allowance, Prospect, kept_places};
 use crate::node::Node;
@@ -23,6 +24,9 @@ use crate::store::limit::{Coming, OUT_OF_MEMORY_THERE, Pin, Room, Scratch};
 
 /// For this part of its time a write waits for the answers of its copies: the rest is for its own way there.
 const ASKING_PART: u32 = 2;
+
+/// For so many copies of a script's or a transaction's arguments room is made where they come in (`net::front`).
+const ARGUMENT_COPIES: usize = 3;
 
 /// A command of a batch, on one partition.
 pub(super) type Which = (usize, PartitionId);
@@ -50,7 +54,7 @@ pub(super) struct RoomMade {
     pub is_promised: bool,
     refusal: Option<&'static str>,
     _promises: Vec<Promise>,
-    _scratch: Scratch,
+    scratch: Scratch,
 }
 
 impl Need {
@@ -96,7 +100,7 @@ impl Need {
             is_promised: self.copies.as_ref().is_some_and(|(links, _)| links.len() == promises.len()),
             refusal,
             _promises: promises,
-            _scratch: scratch,
+            scratch,
         }
     }
 
@@ -150,6 +154,13 @@ pub(super) fn room_for(
         Room::Enough if !made.is_some_and(|made| made.is_promised) => node.room_on_copies(id, bytes),
         here => here,
     }
+}
+
+/// Bytes that a write may take while it runs, beside what it is known to bring, since room was `made` for them.
+#[inline]
+pub(super) fn scratch_made(spec: &CommandSpec, args: &Args<'_>, made: Option<&RoomMade>) -> usize {
+    let of_arguments = if is_unit(spec.id) { ARGUMENT_COPIES * args.bytes() } else { 0 };
+    of_arguments + made.map_or(0, |made| made.scratch.bytes())
 }
 
 /// How long the answer of a pop may be now.

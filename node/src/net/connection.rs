@@ -204,7 +204,10 @@ impl Connection {
         if !self.batch.is_empty() {
             let input = std::mem::take(&mut self.input);
             // Other tasks may have run since: the lease is looked at behind every pause.
-            self.answer_batch(&input, self.node.clock().now()).await;
+            while !self.answer_batch(&input, self.node.clock().now()).await {
+                self.end_request();
+                self.write().await?;
+            }
             self.input = input;
         }
         self.input.advance(consumed);
@@ -294,20 +297,33 @@ impl Connection {
     }
 
     /// Waits for what the batch depends on, whose requests are in `input`, and moves its replies to the output
-    /// buffer. `done_at`: a look at the clock after the last of it was executed.
-    pub(super) async fn answer_batch(&mut self, input: &[u8], done_at: Tick) {
+    /// buffer. `done_at`: a look at the clock after the last of it was executed. False if those are only the first ones,
+    /// since other nodes answer so much: they are to be written before this is called again. A single command is whole.
+    pub(super) async fn answer_batch(&mut self, input: &[u8], done_at: Tick) -> bool {
         let mut deadline = done_at + self.node.config().limits.patience(input.len());
         let is_settled = self.batch.is_settled(&self.node, done_at);
         if !is_settled || self.batch.has_tasks() || self.batch.has_published() {
-            deadline = self.batch.finish(&self.node, input, deadline).await;
+            let most = self.node.live.forwarded_reply_bytes();
+            deadline = self.batch.finish_part(&self.node, input, deadline, most).await;
+            if self.batch.is_unfinished() {
+                self.take_replies(input, deadline).await;
+                return false;
+            }
             let client = &self.place.client;
             let whose = || (client.address.to_string(), client.name());
             note_late(&self.node, &self.batch, input, whose, |id, took| self.count_call(id, Some(took)));
         }
         self.note_batch();
         if self.batch.is_plain() {
-            return self.take_plain_replies();
+            self.take_plain_replies();
+        } else {
+            self.take_replies(input, deadline).await;
+            self.pace();
         }
+        true
+    }
+
+    async fn take_replies(&mut self, input: &[u8], deadline: Tick) {
         let stats = self.node.stats.of(worker_number());
         let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
         self.batch.assemble_telling(
@@ -319,7 +335,6 @@ impl Connection {
             },
         );
         self.batch.forget_replies();
-        self.pace();
     }
 
     /// How many commands the next batch may have: twice as many as the last, unless their replies were large.

@@ -1,6 +1,6 @@
 //! `redis.call` and `redis.pcall`: a command of a script, as a nested call on the script's partition.
 //!
-//! For: which commands a script may run on which keys, and the errors that Redis gives else.
+//! For: which commands a script may run on which keys, and the errors that Redis gives else; how much memory it asks for.
 //! Not here: how a script comes to it (`invoke`), conversions (`convert`).
 
 use std::ops::Range;
@@ -19,6 +19,7 @@ use mlua::{Lua, MultiValue, Value};
 
 use super::convert::to_lua;
 use super::format::general;
+use super::invoke::Host;
 use super::vm::make;
 use super::watch::Watch;
 use crate::acl::log::Denied;
@@ -26,7 +27,7 @@ use crate::command::growth::{growth, may_grow};
 use crate::command::transaction::EFFECT_BYTES_MAX;
 use crate::command::{Call, Prospect, Stop, connection, server, stream};
 use crate::dispatch::execute;
-use crate::store::limit::OUT_OF_MEMORY;
+use crate::store::limit::{OUT_OF_MEMORY, Want};
 use crate::store::{Keyspace, Source};
 
 const NO_COMMAND: &str = "ERR Please specify at least one argument for this redis lib call";
@@ -42,6 +43,7 @@ const UNDECLARED: &str = "ERR Script attempted to access keys, and was given non
 const KEY_TOO_LONG: &str = "ERR the key is too long; keys have at most 16 MB";
 const RIGHTS_CHANGED: &str = "NOPERM The rights of this user have just changed; ask again";
 const TOO_MUCH: &str = "ERR the script changes too much at once; split it into smaller ones";
+const NO_ROOM: &str = "OOM the script would take too much of 'maxmemory', and has written nothing: let it work on less at a time, or give it the flag allow-oom or no-writes";
 
 /// Bytes that one script may publish: they wait in memory until it is done.
 const PUBLISHED_BYTES_MAX: usize = 16 << 20;
@@ -53,10 +55,14 @@ const BYTE: Duration = Duration::from_nanos(2);
 /// The longest text of a number.
 const NUMBER_BYTES: usize = 24;
 
-/// The arguments of a command as one buffer, and where each stands in it.
-fn arguments(words: &MultiValue) -> Result<(Vec<u8>, Vec<Range<usize>>), &'static str> {
-    let length = |word: &Value| word.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len());
-    let mut buffer = Vec::with_capacity(words.iter().map(length).sum());
+/// What the arguments of a command take at most, bytes.
+fn bytes_of(words: &MultiValue) -> usize {
+    words.iter().map(|word| word.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len())).sum()
+}
+
+/// They, as one buffer of so many `bytes`, and where each stands in it.
+fn arguments(words: &MultiValue, bytes: usize) -> Result<(Vec<u8>, Vec<Range<usize>>), &'static str> {
+    let mut buffer = Vec::with_capacity(bytes);
     let mut ranges = Vec::with_capacity(words.len());
     for word in words {
         let start = buffer.len();
@@ -72,10 +78,7 @@ fn arguments(words: &MultiValue) -> Result<(Vec<u8>, Vec<Range<usize>>), &'stati
 }
 
 /// What the client of a call may do; `None` if that is everything.
-///
-/// # Errors
-/// With the text of the error reply when its user has changed since it asked.
-pub fn rights_of(call: &Call<'_>) -> Result<Option<Arc<User>>, String> {
+fn rights_of(call: &Call<'_>) -> Result<Option<Arc<User>>, String> {
     let since = call.names.user();
     if since == Epoch(0) {
         return Ok(None);
@@ -88,7 +91,7 @@ pub fn rights_of(call: &Call<'_>) -> Result<Option<Arc<User>>, String> {
 /// # Errors
 /// With the text of the error when there is no such command.
 pub fn may_run(rights: Option<&User>, words: &MultiValue) -> Result<bool, &'static str> {
-    let (buffer, ranges) = arguments(words)?;
+    let (buffer, ranges) = arguments(words, bytes_of(words))?;
     let args = Args::new(&buffer, &ranges);
     if args.is_empty() {
         return Err(NO_COMMAND);
@@ -105,47 +108,48 @@ pub fn may_run(rights: Option<&User>, words: &MultiValue) -> Result<bool, &'stat
 /// The commands of one script that runs.
 pub struct Commands<'c, 'a> {
     call: &'c mut Call<'a>,
+    watch: &'c Watch,
     /// What it may do; `None`: everything.
     rights: Option<Arc<User>>,
-    /// The slot of the script's keys; `None` if it was given none.
-    slot: Option<u16>,
+    terms: Terms,
     /// The database that it has chosen.
     database: u8,
-    reads_only: bool,
-    /// It may write though memory is used up.
-    allows_full: bool,
     marks_access: bool,
+    /// What the interpreter held when it began.
+    lua_bytes: usize,
     /// Bytes that it has published.
     published: usize,
     /// Bytes by which it has made strings grow; one that it deletes is freed only at its end.
     grown: u64,
 }
 
-impl<'c, 'a> Commands<'c, 'a> {
-    /// For a script with keys of this slot.
-    pub fn new(
-        call: &'c mut Call<'a>,
-        rights: Option<Arc<User>>,
-        slot: Option<u16>,
-        reads_only: bool,
-        allows_full: bool,
-    ) -> Self {
-        let (marks_access, database) = (call.looks.marks_access, call.names.database());
-        Self { call, rights, slot, database, reads_only, allows_full, marks_access, published: 0, grown: 0 }
+/// What a script has said of itself, or was told.
+#[derive(Clone, Copy)]
+pub struct Terms {
+    /// The slot of its keys; `None` if it was given none.
+    pub slot: Option<u16>,
+    /// It may not write.
+    pub reads_only: bool,
+    /// It may write though memory is used up.
+    pub allows_full: bool,
+}
+
+impl Host for Commands<'_, '_> {
+    fn room_for(&self, lua: &Lua, bytes: usize) -> Result<(), &'static str> {
+        let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
+        // Any instruction may copy all that it holds, unseen.
+        let own = lua.used_memory().saturating_sub(self.lua_bytes);
+        let want = self.call.want(bytes.max(own));
+        let want = Want { held: want.held + own, goes_on: want.goes_on || self.terms.allows_full, ..want };
+        self.watch.excuse(leeway.grant(want).map_err(|_| NO_ROOM)?);
+        Ok(())
     }
 
-    /// Runs a command: its reply, or the text of its error.
-    ///
-    /// # Errors
-    /// When the interpreter has no memory left.
-    pub fn invoke(
-        &mut self,
-        lua: &Lua,
-        words: &MultiValue,
-        watch: &Watch,
-    ) -> mlua::Result<Result<Value, String>> {
+    fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
+        let (watch, bytes) = (self.watch, bytes_of(words));
         let is_resp3 = watch.is_resp3();
-        let (mut short, ranges) = match arguments(words) {
+        self.stop_unless_room(lua, bytes)?;
+        let (mut short, ranges) = match arguments(words, bytes) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
         };
@@ -158,16 +162,37 @@ impl<'c, 'a> Commands<'c, 'a> {
         };
         let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
-        if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out, watch) {
+        if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out) {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
+        if size >= HELD_BYTES_MIN {
+            self.stop_unless_room(lua, 2 * size)?;
+        }
         Ok(match ReplyDecoder::new().decode(&mut out) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
             Ok(Some(reply)) => Ok(make(lua, size, || to_lua(lua, &reply, is_resp3))?),
             Ok(None) | Err(_) => Err("ERR the reply is too large for a script".to_owned()),
         })
+    }
+}
+
+impl<'c, 'a> Commands<'c, 'a> {
+    /// For a script that begins now.
+    ///
+    /// # Errors
+    /// With the text of the error reply when its client's user has changed since it asked.
+    pub fn new(call: &'c mut Call<'a>, lua: &Lua, watch: &'c Watch, terms: Terms) -> Result<Self, String> {
+        let rights = rights_of(call)?;
+        watch.ask_as(rights.clone());
+        let (marks_access, database) = (call.looks.marks_access, call.names.database());
+        let lua_bytes = lua.used_memory();
+        Ok(Self { call, watch, rights, terms, database, marks_access, lua_bytes, published: 0, grown: 0 })
+    }
+
+    fn stop_unless_room(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
+        self.room_for(lua, bytes).map_err(|text| self.watch.stop(lua, text.to_owned()))
     }
 
     fn run(
@@ -176,7 +201,6 @@ impl<'c, 'a> Commands<'c, 'a> {
         source: &Source,
         version: ProtocolVersion,
         out: &mut BytesMut,
-        watch: &Watch,
     ) -> Result<(), Stop> {
         if args.is_empty() {
             return Err(NO_COMMAND.into());
@@ -203,11 +227,11 @@ impl<'c, 'a> Commands<'c, 'a> {
             let name = String::from_utf8_lossy(&args[0]).into_owned();
             return Err(format!("ERR {name} command is not allowed with BLOCK option from scripts").into());
         }
-        if spec.flags.contains(Flags::WRITE) && self.reads_only {
+        if spec.flags.contains(Flags::WRITE) && self.terms.reads_only {
             return Err(READ_ONLY.into());
         }
         // What has begun to write is not stopped half-way.
-        let has_room = !self.call.is_full || self.allows_full || self.call.effects.count() > 0;
+        let has_room = !self.call.is_full || self.terms.allows_full || self.call.effects.count() > 0;
         if spec.flags.contains(Flags::DENYOOM) && !has_room {
             return Err(OUT_OF_MEMORY.into());
         }
@@ -218,7 +242,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         let Some(first) = keys.next() else {
             return self.run_keyless(spec, args, version, out).map_err(Into::into);
         };
-        let slot = self.slot.ok_or(UNDECLARED)?;
+        let slot = self.terms.slot.ok_or(UNDECLARED)?;
         let mut keys = std::iter::once(first).chain(keys).map(|at| &args[at]);
         if keys.clone().any(|key| key.len() > KEY_BYTES_MAX) {
             return Err(KEY_TOO_LONG.into());
@@ -249,9 +273,10 @@ impl<'c, 'a> Commands<'c, 'a> {
             is_followed: true,
             reach: self.call.effects.reach,
         };
-        watch.add_work(prospect.time_nested());
+        self.watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));
         nested.source = source;
+        nested.leeway.take_if(|_| self.terms.allows_full);
         nested.looks.prepare(spec, self.marks_access);
         execute::run(spec.id, &mut nested);
         self.call.looks.ran(spec.id, out.first() == Some(&b'-'));

@@ -1,4 +1,4 @@
-//! How `redis.call` finds the commands of the script that runs.
+//! How `redis.call` and the clock's hook find the partition of the script that runs.
 //!
 //! For: functions that an interpreter keeps, while what they work on is there for one script only.
 //! Not here: what a command may do, and does (`host`).
@@ -9,16 +9,37 @@ use scoped_tls_hkt::scoped_thread_local;
 use super::convert::error;
 use super::raise;
 
-type Invoke<'r> = dyn FnMut(&Lua, &MultiValue) -> mlua::Result<Result<Value, String>> + 'r;
+/// What a script asks of its partition.
+pub trait Host {
+    /// Runs a command: its reply, or the text of its error.
+    ///
+    /// # Errors
+    /// When the interpreter has no memory left, or the script is stopped.
+    fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>>;
 
-scoped_thread_local! {
-    /// What `redis.call` does for the script that runs on this thread.
-    static mut INVOKE: for<'r> &'r mut Invoke<'r>
+    /// Returns when there is room for what the script holds, and for so many bytes that it is about to take.
+    ///
+    /// # Errors
+    /// With the text of the error reply, when it has to stop.
+    fn room_for(&self, lua: &Lua, bytes: usize) -> Result<(), &'static str>;
 }
 
-/// Runs a script, whose `redis.call` and `redis.pcall` do this.
-pub fn with_commands<R>(invoke: &mut Invoke<'_>, run: impl FnOnce() -> R) -> R {
-    INVOKE.set(invoke, run)
+scoped_thread_local! {
+    /// That of the script that runs on this thread.
+    static mut HOST: for<'r> &'r mut (dyn Host + 'r)
+}
+
+/// Runs a script with its host.
+pub fn with_host<R>(host: &mut dyn Host, run: impl FnOnce() -> R) -> R {
+    HOST.set(host, run)
+}
+
+/// As [`Host::room_for`]; where no script runs there is nothing to wait for.
+///
+/// # Errors
+/// The same.
+pub fn room_for(lua: &Lua, bytes: usize) -> Result<(), &'static str> {
+    if HOST.is_set() { HOST.with(|host| host.room_for(lua, bytes)) } else { Ok(()) }
 }
 
 /// `redis.call`: the reply of a command as a value; an error ends the script, or is caught.
@@ -38,8 +59,8 @@ pub fn pcall(lua: &Lua, words: &MultiValue) -> mlua::Result<Value> {
 }
 
 fn invoke(lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
-    if !INVOKE.is_set() {
+    if !HOST.is_set() {
         return Err(mlua::Error::RecursiveMutCallback);
     }
-    INVOKE.with(|invoke| invoke(lua, words))
+    HOST.with(|host| host.invoke(lua, words))
 }

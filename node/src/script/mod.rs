@@ -24,6 +24,8 @@ mod header;
 pub mod host;
 pub mod invoke;
 pub mod json;
+#[cfg(test)]
+mod leeway_tests;
 pub mod library;
 pub mod msgpack;
 mod natives;

@@ -70,7 +70,8 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>, guard: &Rc<Guard>) -> mlua::Resul
     let (watched, guard) = (Rc::clone(watch), Rc::clone(guard));
     let gsub = move |lua: &Lua, words: MultiValue| gsub(lua, &watched, &guard, &words);
     table.raw_set("gsub", lua.create_function(gsub)?)?;
-    table.raw_set("rep", lua.create_function(|lua, words: MultiValue| rep(lua, &words))?)?;
+    let watched = Rc::clone(watch);
+    table.raw_set("rep", lua.create_function(move |lua, words: MultiValue| rep(lua, &watched, &words))?)?;
     Ok(table)
 }
 
@@ -352,7 +353,7 @@ fn expand<G: FnMut() -> bool>(
 }
 
 /// `string.rep(text, count)`
-fn rep(lua: &Lua, words: &MultiValue) -> mlua::Result<LuaString> {
+fn rep(lua: &Lua, watch: &Watch, words: &MultiValue) -> mlua::Result<LuaString> {
     let text = text_of(lua, words, 1)?;
     let text = text.as_bytes();
     // As C cuts it.
@@ -360,6 +361,8 @@ fn rep(lua: &Lua, words: &MultiValue) -> mlua::Result<LuaString> {
     if text.len().saturating_mul(count) > MEMORY_MAX {
         return Err(raise::no_memory());
     }
+    // It is made here, and copied into the interpreter.
+    watch.room_for(lua, 2 * text.len() * count)?;
     lua.create_string(text.repeat(count))
 }
 

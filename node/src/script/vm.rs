@@ -16,12 +16,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use korum_protocol::resp::Args;
 use mlua::chunk::ChunkMode;
-use mlua::{Function, Lua, LuaOptions, LuaString, MultiValue, StdLib, Table, Value};
+use mlua::{Function, Lua, LuaOptions, LuaString, StdLib, Table, Value};
 
 use super::cache::{Digest, Kind, Scripts, hex};
 use super::functions::Kept;
 use super::header::Header;
-use super::host::{self, Commands};
+use super::host::{Commands, Terms};
 use super::library::{self, Function as FunctionOf, Library};
 use super::natives::natives;
 use super::reputation::Name;
@@ -134,9 +134,8 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         vm.watch.begin(&vm.lua, &scripts, Running::Script, scripts.time_limit());
         let _running = scripts.begin(Kind::Script, worker(), None);
         let reads_only = header.reads_only || script.reads_only;
-        let rights = host::rights_of(call)?;
-        vm.watch.ask_as(rights.clone());
-        let commands = Commands::new(call, rights, script.slot, reads_only, header.allows_full);
+        let terms = Terms { slot: script.slot, reads_only, allows_full: header.allows_full };
+        let commands = Commands::new(call, &vm.lua, &vm.watch, terms)?;
         let outcome = vm.run(commands, &vm.run, &function, [&script.keys, &script.arguments]);
         let replied = vm.reply(outcome, call, || hex(&script.digest), CHUNK_NAME);
         scripts.reputation.note(Name::of_script(&script.digest), vm.watch.work(), call.effects.are_lengthy);
@@ -157,15 +156,9 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
         vm.watch.begin(&vm.lua, &scripts, Running::Function, scripts.time_limit());
         let _running =
             scripts.begin(Kind::Function, worker(), Some((&which.function.name, which.command, which.words)));
-        let rights = host::rights_of(call)?;
-        vm.watch.ask_as(rights.clone());
-        let commands = Commands::new(
-            call,
-            rights,
-            which.slot,
-            which.function.reads_only(),
-            which.function.allows_full(),
-        );
+        let (reads_only, allows_full) = (which.function.reads_only(), which.function.allows_full());
+        let commands =
+            Commands::new(call, &vm.lua, &vm.watch, Terms { slot: which.slot, reads_only, allows_full })?;
         let outcome = vm.run(commands, &vm.functions.call, &function, [&which.keys, &which.arguments]);
         let replied = vm.reply(outcome, call, name, FUNCTION_CHUNK_NAME);
         scripts.reputation.note(
@@ -352,8 +345,7 @@ impl Vm {
     ) -> mlua::Result<(bool, Value)> {
         let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
         let (keys, arguments) = make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?)))?;
-        let mut invoke = |lua: &Lua, words: &MultiValue| commands.invoke(lua, words, &self.watch);
-        invoke::with_commands(&mut invoke, || by.call((which, keys, arguments)))
+        invoke::with_host(&mut commands, || by.call((which, keys, arguments)))
     }
 
     /// Writes the value as the reply; else the text for what stopped the script, with its name and the place in it.

@@ -49,6 +49,7 @@ impl Room {
             now_ms: 1_700_000_000_000,
             is_full: false,
             growth_max: u64::MAX,
+            leeway: None,
             allowance: Allowance::ANY,
             random: &mut Random::seed_from_u64(1),
             effects: &mut effects,

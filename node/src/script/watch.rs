@@ -1,6 +1,6 @@
 //! What a running script is told and asked: how long it may go on, for whom it runs, its random numbers.
 //!
-//! Time is looked at after every so many instructions, fewer when there are large values, of which one instruction may
+//! Time and memory are looked at after every so many instructions, fewer when there are large values, of which one instruction may
 //! compare or copy tens of MB. An error that the script catches does not save it: from then on the next instruction fails
 //! too, whatever it is. Functions of the host that may take long look at the clock themselves ([`Watch::look`]).
 
@@ -13,6 +13,8 @@ use korum_protocol::acl::User;
 use mlua::{HookTriggers, Lua, VmState};
 
 use super::cache::{Kind, Scripts};
+use super::invoke;
+use crate::command::LENGTHY;
 use crate::env::{Clock, Tick};
 use crate::executor::worker;
 
@@ -116,10 +118,20 @@ impl Watch {
         self.work.set(self.work.get().saturating_add(time));
     }
 
-    /// All of that since it began, but no more than the time since then; that time, if it is too long to be others'.
+    /// It has waited for so long, which does not count against its limit.
+    pub fn excuse(&self, time: Duration) {
+        if !time.is_zero() {
+            self.owed.set(self.owed.get().map(|(owed, latest)| (owed, latest + time)));
+            self.until.set(self.until.get() + time);
+        }
+    }
+
+    /// All of its work since it began, but no more than the time since then; that time, if it is too long to be others'.
+    /// One that was stopped counts as lengthy.
     pub fn work(&self) -> Duration {
         let time = Clock::system().now().since(self.began.get());
-        if time >= SURELY_WORKED { time } else { self.work.get().min(time) }
+        let work = if time >= SURELY_WORKED { time } else { self.work.get().min(time) };
+        if self.is_stopped() { work.max(LENGTHY) } else { work }
     }
 
     /// Was the script stopped?
@@ -137,9 +149,8 @@ impl Watch {
     /// # Errors
     /// When it has to stop: the error ends it.
     pub fn look(&self, lua: &Lua) -> mlua::Result<()> {
-        let stop = || mlua::Error::RuntimeError("the script was stopped".to_owned());
         if self.is_stopped() {
-            return Err(stop());
+            return Err(stopped());
         }
         let running = self.running.get();
         let kind = running.kind();
@@ -157,11 +168,24 @@ impl Watch {
                 ),
             }
         } else {
-            return Ok(());
+            return self.room_for(lua, 0);
         };
+        Err(self.stop(lua, text))
+    }
+
+    /// Returns when the script may take so many bytes more.
+    ///
+    /// # Errors
+    /// As [`Self::look`].
+    pub fn room_for(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
+        invoke::room_for(lua, bytes).map_err(|text| self.stop(lua, text.to_owned()))
+    }
+
+    /// Stops the script, whose reply is an error with this text. Gives the error that ends it.
+    pub fn stop(&self, lua: &Lua, text: String) -> mlua::Error {
         self.stopped.replace(Some(text));
-        lua.set_global_hook(HookTriggers::new().every_nth_instruction(1), move |_, _| Err(stop()))?;
-        Err(stop())
+        let each = HookTriggers::new().every_nth_instruction(1);
+        lua.set_global_hook(each, |_, _| Err(stopped())).err().unwrap_or_else(stopped)
     }
 
     fn is_late(&self) -> bool {
@@ -208,4 +232,8 @@ impl Watch {
     pub fn seed(&self, number: i64) {
         self.random.set((number.cast_unsigned() & 0xFFFF_FFFF) << 16 | 0x330E);
     }
+}
+
+fn stopped() -> mlua::Error {
+    mlua::Error::RuntimeError("the script was stopped".to_owned())
 }

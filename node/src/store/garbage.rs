@@ -19,6 +19,7 @@ const DROPPED_BYTES_MAX: usize = 16 << 20;
 #[derive(Default, Debug)]
 pub struct Garbage {
     values: Vec<Value>,
+    value_bytes: usize,
     buffers: Vec<Bytes>,
     tables: Vec<Table>,
 }
@@ -42,7 +43,9 @@ impl Garbage {
     /// Keeps `value` if it is large, drops it at once if not.
     pub fn add(&mut self, value: Value) {
         let least = if matches!(value, Value::String(_)) { LONG_BUFFER_BYTES } else { LARGE_VALUE_BYTES };
-        if value.heap_bytes() >= least {
+        let bytes = value.heap_bytes();
+        if bytes >= least {
+            self.value_bytes += bytes;
             self.values.push(value);
         }
     }
@@ -64,8 +67,15 @@ impl Garbage {
     /// Moves everything out of `other`.
     pub fn absorb(&mut self, other: &mut Garbage) {
         self.values.append(&mut other.values);
+        self.value_bytes += std::mem::take(&mut other.value_bytes);
         self.buffers.append(&mut other.buffers);
         self.tables.append(&mut other.tables);
+    }
+
+    /// Memory of the single values among it, bytes.
+    #[must_use]
+    pub fn value_bytes(&self) -> usize {
+        self.value_bytes
     }
 
     /// Is all that a partition held among it?

@@ -4,7 +4,7 @@
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
 //! node (`here`) and on those that have copies (`peers`), values on their way (`coming`, `booking`) and copies of them (`scratch`),
 //! who gives how much (`shares`), making it (`evictor`), which keys go (`evict`, `pins`), writes that bring more than they tell
-//! (`surplus`).
+//! (`surplus`, `leeway`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
@@ -21,6 +21,7 @@ mod brim;
 mod coming;
 mod evictor;
 mod here;
+mod leeway;
 mod pages;
 mod peers;
 mod pins;
@@ -48,6 +49,7 @@ use self::brim::Brim;
 pub use self::brim::{BRIM_LOOK, Inlet};
 pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
+pub use self::leeway::{Denied, Leeway, Stretch, Want};
 pub use self::pages::choose_pages;
 use self::peers::Peers;
 pub use self::peers::room_for_copy;

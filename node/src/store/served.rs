@@ -174,8 +174,7 @@ impl Served {
         if self.ages.is_empty() {
             return Vec::new();
         }
-        let at = |&from: &HashPosition| self.within(HashRange { from, until: from.next() });
-        places.iter().flat_map(at).collect()
+        places.iter().flat_map(|&place| self.within(HashRange::place(place))).collect()
     }
 
     fn service(&self, (place, node, booth): (HashPosition, u64, u64)) -> Option<(u64, Service)> {
@@ -191,9 +190,7 @@ impl Served {
 
     /// What was served at `places` is exactly this.
     pub fn replace_at(&mut self, places: &[HashPosition], services: &[Service]) {
-        for &from in places {
-            self.forget(HashRange { from, until: from.next() });
-        }
+        places.iter().for_each(|&place| self.forget(HashRange::place(place)));
         services.iter().for_each(|service| self.note(service.place, service.token));
     }
 

@@ -47,6 +47,7 @@ MANNERS = {
     "copy": lambda key, value: [("SET", f"{{{key}}}", value), ("COPY", f"{{{key}}}", f"{{{key}}}2")],
     "bitop": lambda key, value: [("SET", f"{{{key}}}", value), ("BITOP", "NOT", f"{{{key}}}2", f"{{{key}}}")],
     "union": lambda key, value: [*(("SADD", f"{{{key}}}", part) for part in parts(value, 2000)), ("SUNIONSTORE", f"{{{key}}}2", f"{{{key}}}")],
+    "common": lambda key, value: [*(("SADD", f"{{{key}}}", part) for part in parts(value, 2000)), ("SINTERSTORE", f"{{{key}}}2", f"{{{key}}}")],
     "lua": lambda key, value: [("EVAL", MAKING_SCRIPT, 1, key, len(value))],
 }
 

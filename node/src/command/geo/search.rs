@@ -343,7 +343,9 @@ fn search(call: &mut Call<'_>, kind: Kind) {
         let request = Request::parse(&args, kind, set.found)?;
         if let Some(target) = request.target {
             let event = if kind == Kind::SearchStore { "geosearchstore" } else { "georadiusstore" };
-            let found = to_set(&request, &request.find(set.found));
+            let places = request.find(call.seen::<SortedSet>(key));
+            call.room_for_result(places.iter().map(|place| place.member.len()))?;
+            let found = to_set(&request, &places);
             store_set(call, call.place(target), found, event);
         } else {
             let candidates = set.found.map_or(0, |set| request.candidates(set));

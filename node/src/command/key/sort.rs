@@ -230,6 +230,9 @@ fn reply(call: &mut Call<'_>, options: &Options<'_>, found: &[Bytes]) -> Result<
 }
 
 fn store(call: &mut Call<'_>, target: usize, options: &Options<'_>, found: &[Bytes]) -> Result<(), Stop> {
+    if options.get.is_empty() {
+        call.room_for_result(found.iter().map(|item| item.len()))?;
+    }
     let mut list = List::default();
     for item in found {
         if options.get.is_empty() {

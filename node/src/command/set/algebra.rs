@@ -72,7 +72,9 @@ fn store(call: &mut Call<'_>, operation: Operation, event: &'static str) {
     call.answer(|call| {
         let keys = 2..call.args.len();
         read_all(call, keys.clone())?;
-        let result: Set = operation.of(&sets(call.keyspace, call, keys), usize::MAX).into_iter().collect();
+        let members = operation.of(&sets(call.keyspace, call, keys), usize::MAX);
+        call.room_for_result(members.iter().map(|member| member.len()))?;
+        let result: Set = members.into_iter().collect();
         let (target, count) = (call.place(1), result.view().len());
         if count == 0 {
             call.delete_and_notify(target);

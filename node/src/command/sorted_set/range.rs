@@ -176,9 +176,12 @@ pub fn zrangestore(call: &mut Call<'_>) {
     call.answer(|call| {
         let request = Request::parse(&call.args, CommandId::ZRangeStore)?;
         let source = call.place(2);
-        let set = call.read_collection::<SortedSet>(source)?;
+        call.read_collection::<SortedSet>(source)?;
+        let set = call.seen::<SortedSet>(source);
+        let members = || set.into_iter().flat_map(|set| walk(set, request.ranks(set), false));
+        call.room_for_result(members().map(|(member, _)| member.len()))?;
         let mut found = SortedSet::default();
-        for (member, score) in set.into_iter().flat_map(|set| walk(set, request.ranks(set), false)) {
+        for (member, score) in members() {
             found.apply(&SortedSetChange::Put { member, score });
         }
         let target = call.place(1);

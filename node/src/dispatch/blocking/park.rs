@@ -353,6 +353,7 @@ impl Waiter {
                 now_ms: ground.now_ms,
                 is_full: false,
                 growth_max: u64::MAX,
+                leeway: None,
                 allowance: ground.allowance,
                 random: &mut *ground.random,
                 effects: &mut *ground.effects,

@@ -36,8 +36,6 @@ use crate::store::{Garbage, Source};
 const WAITING_MAX: usize = 4096;
 /// Bytes of large replies that wait for a connection before it takes more: most are shared with the store.
 const LARGE_REPLIES_BYTES_MAX: usize = 1 << 30;
-/// Bytes of replies after which the rest of a batch is handed back, to be sent again: what one batch may hold here.
-const REPLIES_BYTES_MAX: usize = 16 << 20;
 
 /// What stands before the requests of a frame: its number, and the kind of caller.
 const HEAD_BYTES: usize = size_of::<u64>() + CALLER_BYTES;
@@ -250,7 +248,7 @@ fn run_frame(node: &Arc<Node>, batch: &mut Batch, mut body: Bytes, peer: NodeId)
     let mut parser = RequestParser::unlimited();
     let mut start = 0;
     // What comes behind something that is handed back is handed back too: it would overtake it.
-    let mut hands_back = false;
+    let (mut hands_back, reply_bytes_max) = (false, node.live.forwarded_reply_bytes());
     let takes_short_rows = !is_large && caller.database == 0 && !node.live.measures(true);
     batch.begin(node);
     if is_large {
@@ -275,7 +273,7 @@ fn run_frame(node: &Arc<Node>, batch: &mut Batch, mut body: Bytes, peer: NodeId)
                 let spec = resolve(&args);
                 // Nobody would send a message again.
                 let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
-                hands_back |= batch.reply_bytes() >= REPLIES_BYTES_MAX
+                hands_back |= batch.reply_bytes() >= reply_bytes_max
                     || batch.is_closed()
                     || is_sent_again && batch.is_tired(node);
                 if !hands_back {

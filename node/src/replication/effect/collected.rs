@@ -147,6 +147,12 @@ impl Effects {
         &mut self.garbage
     }
 
+    /// Memory that they take until the command ends, with the values that it has removed, bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.rope.copied().len() + size_of_val(&self.items[..]) + self.garbage.value_bytes()
+    }
+
     /// Something was removed that is too large to drop under the lock.
     #[must_use]
     #[inline]

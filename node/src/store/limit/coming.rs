@@ -4,6 +4,7 @@
 //! write that is forwarded, the sender has all and this node will keep it: it is data from its first piece on.
 //! Not here: how much counts of a client's write, which may never be whole (`net::inflow`); waiting for the room (`brim`).
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -17,19 +18,22 @@ use crate::node::Node;
 /// Values of which nothing has come for so long do not count, until more comes: their sender may be gone.
 pub const LAPSE: Duration = Duration::from_secs(1);
 /// The longest wait to learn whether enough keys may go.
-const SEARCH_WAIT: Duration = Duration::from_secs(1);
+pub(super) const SEARCH_WAIT: Duration = Duration::from_secs(1);
 
 /// Bytes that count against the limit until this is dropped.
-pub struct Coming {
-    node: Arc<Node>,
+pub struct Coming<N: Deref<Target = Node> = Arc<Node>> {
+    node: N,
     bytes: u64,
 }
 
-impl Coming {
+impl<N: Deref<Target = Node>> Coming<N> {
     /// So many are on their way to the store.
     #[must_use]
-    pub fn new(node: &Arc<Node>, bytes: usize) -> Self {
-        let mut coming = Self { node: Arc::clone(node), bytes: 0 };
+    pub fn new(node: &N, bytes: usize) -> Self
+    where
+        N: Clone,
+    {
+        let mut coming = Self { node: node.clone(), bytes: 0 };
         coming.set(bytes);
         coming
     }
@@ -69,7 +73,7 @@ impl Coming {
 
 impl Node {
     /// Whether there can be room for so many bytes, of which some are `counted` as coming already.
-    fn room_ahead(&self, bytes: usize, counted: usize) -> Room {
+    pub(super) fn room_ahead(&self, bytes: usize, counted: usize) -> Room {
         if self.live.maxmemory() == 0 || self.spare_beside(counted) >= bytes as u64 {
             return Room::Enough;
         }
@@ -89,7 +93,7 @@ impl Node {
     }
 }
 
-impl Drop for Coming {
+impl<N: Deref<Target = Node>> Drop for Coming<N> {
     fn drop(&mut self) {
         self.set(0);
     }

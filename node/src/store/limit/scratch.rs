@@ -21,11 +21,11 @@ use crate::node::Node;
 const TOO_MUCH: &str =
     "OOM this request would take over half of the room for data while it runs; send less at a time.";
 /// Up to this part of the limit it is a buffer like any other.
-const FREE_PART: u64 = 128;
+pub(super) const FREE_PART: u64 = 128;
 /// No more than this part of the data goes for one write.
 const ROOM_PART: u64 = 2;
 /// The longest wait for a turn: the write that has it may wait for a node that is silent.
-const TURN_WAIT: Duration = Duration::from_secs(1);
+pub(super) const TURN_WAIT: Duration = Duration::from_secs(1);
 /// Patience begins anew when so much less is missing, bytes.
 const PROGRESS_BYTES: u64 = 1 << 20;
 
@@ -36,6 +36,8 @@ pub(super) struct Scratches {
     requests: Arc<Mutex<()>>,
     /// That of results, which is asked for later: a write may need both.
     results: Arc<Mutex<()>>,
+    /// That of those that ask while they run (`leeway`), and may have both.
+    pub(super) stretches: Mutex<()>,
     /// Until when nobody waits for room, since that was in vain; a [`Tick`].
     excused_until: AtomicU64,
 }
@@ -147,16 +149,21 @@ impl Progress {
 
 /// Waits until so many bytes more may be resident, for as long as that gets nearer; false if it was in vain.
 pub(super) async fn wait_for_room(node: &Node, bytes: usize) -> bool {
-    let excused_until = &node.limit.scratches.excused_until;
     let mut progress = Progress::default();
     loop {
-        let (missing, now) = (node.ask_for_resident(bytes), node.clock().now());
-        if progress.standstill(missing, now) >= PATIENCE {
-            excused_until.store((now + EXCUSE).0, Relaxed);
-        }
-        if missing == 0 || now.0 < excused_until.load(Relaxed) {
-            return missing == 0;
+        if let Some(has_room) = look_for_room(node, bytes, &mut progress) {
+            return has_room;
         }
         sleep(BRIM_LOOK).await;
     }
+}
+
+/// One look of that wait; `None` if another one is due after [`BRIM_LOOK`].
+pub(super) fn look_for_room(node: &Node, bytes: usize, progress: &mut Progress) -> Option<bool> {
+    let excused_until = &node.limit.scratches.excused_until;
+    let (missing, now) = (node.ask_for_resident(bytes), node.clock().now());
+    if progress.standstill(missing, now) >= PATIENCE {
+        excused_until.store((now + EXCUSE).0, Relaxed);
+    }
+    (missing == 0 || now.0 < excused_until.load(Relaxed)).then_some(missing == 0)
 }

@@ -1,0 +1,61 @@
+//! What scripts ask for under a memory limit, and what becomes of those that get nothing.
+
+use crate::command::testing::{Bench, Within};
+
+const MB: usize = 1_000_000;
+
+/// A string `k` of 2 MB and a set `{k}s` with a member of 1 MB, with leeway for 3 MB more.
+fn tight() -> Bench {
+    let mut bench = Bench::new();
+    bench.words(&format!("set k {}", "v".repeat(2 * MB)));
+    bench.words(&format!("sadd {{k}}s {}", "v".repeat(MB + MB / 10)));
+    bench.leeway = Some(Within::new(bench.keyspace.memory_bytes() + 3 * MB));
+    bench
+}
+
+fn eval(bench: &mut Bench, source: &str) -> String {
+    String::from_utf8_lossy(&bench.run(&[b"eval", source.as_bytes(), b"1", b"k"])).replace("\r\n", "|")
+}
+
+const GROWING: [&str; 4] = [
+    "local s = string.rep('v', 2e6)",
+    "local s = redis.call('get', 'k')",
+    "local t = {} for i = 1, 1e5 do t[i] = {} end",
+    "pcall(function() while true do pcall(string.rep, 'v', 2e6) end end)",
+];
+
+#[test]
+fn one_that_gets_nothing_writes_nothing_whatever_it_catches() {
+    let nested = "redis.pcall('sinterstore', '{k}r', '{k}s')";
+    for source in GROWING.into_iter().chain([nested]) {
+        let mut bench = tight();
+        let reply = eval(&mut bench, &format!("{source} return redis.call('del', 'k')"));
+        assert!(reply.starts_with("-OOM the script"), "{source}: {reply}");
+        assert_eq!(bench.count, 0, "{source}");
+        bench.leeway = None;
+        assert_eq!(eval(&mut bench, "return 1"), ":1|");
+    }
+}
+
+#[test]
+fn one_goes_on_that_has_written_or_will_not_or_allows_it() {
+    for source in &GROWING[..3] {
+        for head in ["redis.call('set', '{k}n', 1)", "#!lua flags=no-writes\n", "#!lua flags=allow-oom\n"] {
+            assert_eq!(eval(&mut tight(), &format!("{head} {source} return 1")), ":1|", "{head} {source}");
+        }
+    }
+}
+
+#[test]
+fn what_it_has_stored_counts_and_so_does_what_it_has_replaced() {
+    for key in ["'{k}' .. i", "'k'"] {
+        let mut bench = tight();
+        let before = bench.keyspace.memory_bytes();
+        eval(
+            &mut bench,
+            &format!("local s = string.rep('v', 1.2e6) for i = 1, 10 do redis.call('set', {key}, s) end"),
+        );
+        let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
+        assert!((12 * MB..15 * MB).contains(&asked), "{key}: {asked}");
+    }
+}

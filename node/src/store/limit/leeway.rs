@@ -1,0 +1,139 @@
+//! Room for what a write finds out only while it runs.
+//!
+//! For: what scripts make, and results such as an intersection. The command tells before it takes memory, under its
+//! partition's lock, and its thread waits while keys of other partitions go.
+//! Not here: what is known beforehand (`scratch`) or guessed (`surplus`), what commands tell (`command`, `script::host`).
+//!
+//! A worker may not wait, so there the command is given up, and begun anew as a lengthy one. One that has written is
+//! neither given up nor refused: it could not be undone.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use tokio::sync::MutexGuard;
+
+use super::coming::SEARCH_WAIT;
+use super::scratch::{self, FREE_PART, Progress, TURN_WAIT};
+use super::{BRIM_LOOK, Coming, Inlet, Room};
+use crate::executor::pause;
+use crate::node::Node;
+
+/// The longest that one command waits in all: its partition waits too, and a node that has forwarded it gives up.
+const WAIT_MAX: Duration = Duration::from_millis(2500);
+/// So much is not worth asking for under any limit, bytes: what a usual script leaves to the collector is less.
+const STEP_BYTES_MIN: usize = 1 << 20;
+
+/// Where a command that runs gets more memory.
+pub trait Leeway {
+    /// Returns when it may be taken: how long that took.
+    ///
+    /// # Errors
+    /// When the command has to end without writing; from then on always.
+    fn grant(&self, want: Want) -> Result<Duration, Denied>;
+
+    /// That error, if there was one. Nothing more of the command may run then.
+    fn denial(&self) -> Option<Denied>;
+}
+
+/// What a command is about to take.
+#[derive(Clone, Copy, Debug)]
+pub struct Want {
+    /// Bytes of its partition, and of what it holds beside that.
+    pub held: usize,
+    /// Bytes that come next.
+    pub more: usize,
+    /// It is not to be denied, as when it has changed something already.
+    pub goes_on: bool,
+}
+
+/// Why it gets nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Denied {
+    /// It does not fit, or over half of the data would have to go.
+    NoRoom,
+    /// It would have to wait, on a thread that may not.
+    NotHere,
+}
+
+/// The leeway of one command under a memory limit. What it was granted counts against the limit until this is dropped.
+pub struct Stretch<'n> {
+    node: &'n Node,
+    /// Of what it holds, so many bytes have room without asking.
+    foreseen: usize,
+    may_wait: bool,
+    denial: Cell<Option<Denied>>,
+    granted: RefCell<Granted<'n>>,
+}
+
+/// What a command has beyond what was foreseen.
+#[derive(Default)]
+struct Granted<'n> {
+    bytes: usize,
+    coming: Option<Coming<&'n Node>>,
+    /// Once it has stood in line: its turn, if that has come.
+    turn: Option<Option<MutexGuard<'n, ()>>>,
+    waited: Duration,
+}
+
+impl<'n> Stretch<'n> {
+    /// For a command whose partition has room to grow to `foreseen` bytes, on a thread that `may_wait`.
+    #[must_use]
+    #[inline]
+    pub fn new(node: &'n Node, foreseen: usize, may_wait: bool) -> Self {
+        Self { node, foreseen, may_wait, denial: Cell::new(None), granted: RefCell::default() }
+    }
+
+    /// Grants `all` bytes beyond what was foreseen.
+    #[cold]
+    fn extend(&self, granted: &mut Granted<'n>, all: usize, want: Want) -> Result<Duration, Denied> {
+        let (node, began) = (self.node, self.node.clock().now());
+        let patience = WAIT_MAX.saturating_sub(granted.waited);
+        let waits_on =
+            |longest: Duration| node.clock().now().since(began) < longest.min(patience) && pause(BRIM_LOOK);
+        let coming = granted.coming.get_or_insert_with(|| Coming::new(&node, 0));
+        let spare = node.spare_beside(coming.bytes());
+        let is_tight = all as u64 + Inlet::Client.allowance(node.live.maxmemory()) > spare;
+        let (evicts, most) = (is_tight && node.policy().is_some(), scratch::most(node).max(spare as usize));
+        if is_tight && !want.goes_on {
+            if evicts && !self.may_wait {
+                return Err(Denied::NotHere);
+            }
+            let room = || node.room_ahead(all, coming.bytes());
+            let last_room =
+                || std::iter::repeat_with(room).find(|room| *room != Room::Later || !waits_on(SEARCH_WAIT));
+            if all > most || matches!(last_room(), Some(Room::None(_))) {
+                return Err(Denied::NoRoom);
+            }
+        }
+        coming.set(all.min(most));
+        if evicts && self.may_wait && all <= most {
+            // Two that wait together would both take the room that was made for one.
+            let turn = || node.limit.scratches.stretches.try_lock().ok();
+            granted.turn.get_or_insert_with(|| {
+                std::iter::repeat_with(turn).find(|turn| turn.is_some() || !waits_on(TURN_WAIT)).flatten()
+            });
+            let mut progress = Progress::default();
+            while scratch::look_for_room(node, want.more, &mut progress).is_none() && waits_on(WAIT_MAX) {}
+        }
+        let waited = node.clock().now().since(began);
+        (granted.bytes, granted.waited) = (all, granted.waited + waited);
+        Ok(waited)
+    }
+}
+
+impl Leeway for Stretch<'_> {
+    fn grant(&self, want: Want) -> Result<Duration, Denied> {
+        self.denial().map_or(Ok(()), Err)?;
+        let step = ((self.node.live.maxmemory() / FREE_PART) as usize).max(STEP_BYTES_MIN);
+        let all = (want.held + want.more).saturating_sub(self.foreseen);
+        let granted = &mut *self.granted.borrow_mut();
+        if all <= granted.bytes + step {
+            return Ok(Duration::ZERO);
+        }
+        self.extend(granted, all, want).inspect_err(|&denial| self.denial.set(Some(denial)))
+    }
+
+    fn denial(&self) -> Option<Denied> {
+        self.denial.get()
+    }
+}

@@ -1,0 +1,90 @@
+//! Writes of which nothing tells beforehand how much they take.
+
+use korum_tests::harness::alone;
+use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::resp::{Connection, Reply};
+
+use super::brim::{assert_within_the_tenth, fill_with_long_values, fill_without_eviction, limit};
+use super::scratch::run;
+
+/// Twice that is nearly a fifth of the limit.
+const VALUE_BYTES: i64 = 24 << 20;
+const MAKING: &str = "return(redis.call('APPEND',KEYS[1],string.rep('v',ARGV[1])))";
+
+fn eval(client: &mut Connection, source: &str, key: &str) -> Reply {
+    let bytes = VALUE_BYTES.to_string();
+    client.call_bytes(&["EVAL", source, "1", key, &bytes].map(str::as_bytes)).expect("EVAL")
+}
+
+#[test]
+fn room_is_made_for_what_a_script_makes_in_its_first_run_and_it_runs_once() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2"]);
+    let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "allkeys-lru"));
+    let mut listener = cluster.client(0);
+    listener.call("SUBSCRIBE told").expect("SUBSCRIBE");
+    for primary in 0..2 {
+        fill_with_long_values(&mut client);
+        let source = format!("redis.call('PUBLISH','told',{primary}){MAKING}");
+        assert_eq!(eval(&mut client, &source, &cluster.key_of("made", primary)).integer(), Some(VALUE_BYTES));
+        cluster.client(primary).call("PUBLISH told end").expect("PUBLISH");
+        let told = [(); 2].map(|()| listener.reply().expect("a message").items()[2].text());
+        assert_eq!(told, [&primary.to_string(), "end"]);
+        (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+    }
+}
+
+#[test]
+fn so_it_is_in_a_transaction_and_for_many_short_writes() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    fill_with_long_values(&mut client);
+    let replies =
+        run(&mut client, &format!("MULTI;EXISTS k;EVAL {MAKING} 1 k {VALUE_BYTES};INCR {{k}}n;EXEC"), 0);
+    assert_eq!(replies.items().iter().filter_map(Reply::integer).collect::<Vec<_>>(), [0, VALUE_BYTES, 1]);
+    assert_within_the_tenth(&cluster, 0);
+
+    fill_with_long_values(&mut client);
+    let source = "local block = string.rep('v', 1e6) \
+        for i = 1, 5000 do redis.call('RPUSH', KEYS[1], block:sub(1, 10000)) end return redis.call('LLEN', KEYS[1])";
+    assert_eq!(eval(&mut client, source, "list").integer(), Some(5000));
+    assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn and_for_an_intersection() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "volatile-lru");
+    for number in 0..1000 {
+        assert_eq!(run(&mut client, &format!("SADD {{t}}1 {number}V"), 40_000).integer(), Some(1));
+    }
+    for number in 0..250 {
+        assert!(run(&mut client, &format!("SET {number} V EX 900"), 1 << 20).is_ok());
+    }
+    assert_eq!(run(&mut client, "SINTERSTORE {t}2 {t}1 {t}1", 0).integer(), Some(1000));
+    assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn where_no_key_may_go_a_script_that_does_not_fit_writes_nothing() {
+    let _alone = alone();
+    for policy in ["noeviction", "volatile-lru"] {
+        let cluster = Cluster::start(1);
+        let mut client = limit(&cluster, 0, policy);
+        fill_without_eviction(&mut client, "k");
+        let delete = |client: &mut Connection, keys: std::ops::Range<usize>| {
+            keys.for_each(|key| assert_eq!(run(client, &format!("DEL k:{key}"), 0).integer(), Some(1)));
+        };
+        delete(&mut client, 0..3);
+        let refusal = eval(&mut client, MAKING, "made").text();
+        assert!(refusal.starts_with("OOM") && refusal.contains("less at a time"), "{policy}: {refusal}");
+        let abort =
+            run(&mut client, &format!("MULTI;EVAL {MAKING} 1 k:3 {VALUE_BYTES};DEL k:3;EXEC"), 0).text();
+        assert!(abort.starts_with("EXECABORT"), "{policy}: {abort}");
+        assert_within_the_tenth(&cluster, 0);
+        delete(&mut client, 3..100);
+        assert_eq!(eval(&mut client, MAKING, "made").integer(), Some(VALUE_BYTES), "{policy}");
+    }
+}
