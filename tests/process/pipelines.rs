@@ -146,8 +146,9 @@ fn more_than_clients_may_hold_is_popped_through_another_node_and_nothing_is_lost
         let reply = client.call_bytes(&[b"RPUSH", keys[key].as_bytes(), &item(key, number)]).expect("RPUSH");
         assert_eq!(reply.integer(), Some(number as i64 + 1));
     }
-    let pops = order().map(|(key, _)| format!("LPOP {0}\r\nLLEN {0}\r\n", keys[key]));
-    let mut client = cluster.client(0);
+    let pops = order().map(|(key, _)| format!("LPOP {0}\r\nLLEN {0}\r\nPUBLISH told {0}\r\n", keys[key]));
+    let (mut client, mut listener) = (cluster.client(0), cluster.client(2));
+    listener.call("SUBSCRIBE told").expect("SUBSCRIBE");
     client.send(pops.collect::<String>().as_bytes()).expect("the pipeline");
     let mut other = cluster.client(1);
     let mut left =
@@ -155,7 +156,19 @@ fn more_than_clients_may_hold_is_popped_through_another_node_and_nothing_is_lost
     for (read, (key, number)) in order().enumerate() {
         assert!(client.reply().expect("an item").text().as_bytes() == item(key, number), "{key}:{number}");
         assert_eq!(client.reply().expect("a length").integer(), Some((ITEMS - 1 - number) as i64));
+        assert_eq!(client.reply().expect("a count").integer(), Some(1));
+        assert_eq!(listener.reply().expect("a message").items()[2].text(), keys[key]);
         let ahead = (keys.len() * ITEMS - 1 - read) as i64 - left();
         assert!(ahead <= 8, "{ahead} items are popped and not read");
     }
+}
+
+#[test]
+fn writes_behind_long_replies_of_another_node_run_though_their_client_is_gone() {
+    let cluster = Cluster::start_with(2, &["--maxmemory-clients", "16mb"]);
+    let mut client = cluster.client(0);
+    assert!(client.call_bytes(&[b"SET", b"{t}long", &vec![b'v'; 1 << 20]]).expect("SET").is_ok());
+    let pipeline = "GET {t}long\r\nINCR {t}n\r\n".repeat(20);
+    away_from(&cluster, "{t}").send(pipeline.as_bytes()).expect("the pipeline");
+    wait::so("all are counted", || client.call("GET {t}n").expect("GET").text() == "20");
 }

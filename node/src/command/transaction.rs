@@ -85,7 +85,6 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
         if call.leeway.and_then(Leeway::denial).is_some() {
             // Nothing was written, and what follows may count on this one.
             call.reply.take_back(head);
-            call.effects.notices.clear();
             return abort_for_memory(call);
         }
         if call.reply.written_since(start) > BULK_BYTES_MAX {

@@ -25,7 +25,7 @@ use super::means::Means;
 use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
-use super::room::RoomMade;
+use super::room::{RoomMade, Which};
 use super::turn::{Patron, Wanted};
 use crate::command::{Allowance, Call, Later, Looks, Names};
 use crate::env::Tick;
@@ -81,6 +81,8 @@ pub struct Batch {
     pub(super) turn: Option<Turn>,
     /// For the command that waited for room last, until it has run or the batch waits no more.
     pub(super) room_made: Option<RoomMade>,
+    /// Commands that were given up for want of room, and the scratch that each needs, bytes.
+    pub(super) outgrown: Vec<(Which, usize)>,
     /// Of a forwarded batch that stands in line.
     pub(super) patron: Option<Patron>,
     /// Of the connection on which forwarded requests have come.
@@ -138,6 +140,7 @@ impl Batch {
             wanted: None,
             turn: None,
             room_made: None,
+            outgrown: Vec::new(),
             patron: None,
             tenure: None,
             late: Vec::new(),
@@ -171,6 +174,7 @@ impl Batch {
         self.unjoined = None;
         self.wanted = None;
         self.room_made = None;
+        self.outgrown.clear();
         self.late.clear();
         self.operations.clear();
         self.published.clear();

@@ -54,17 +54,19 @@ impl Batch {
         mut deadline: Tick,
         most: usize,
     ) -> Tick {
-        let published = std::mem::take(&mut self.published);
+        let mut published = std::mem::take(&mut self.published);
         if published.is_empty() {
             deadline = self.run_tasks(node, input, deadline, most).await;
         } else {
             let counts;
             if published.iter().all(|it| it.is_delivered) {
-                let run = self.run_tasks(node, input, deadline, usize::MAX);
+                let run = self.run_tasks(node, input, deadline, most);
                 (counts, deadline) = tokio::join!(publish::spread(node, &published), run);
             } else {
                 // What was published after a command that runs elsewhere.
-                deadline = self.run_tasks(node, input, deadline, usize::MAX).await;
+                deadline = self.run_tasks(node, input, deadline, most).await;
+                self.published =
+                    published.split_off(published.partition_point(|it| it.command < self.part.end));
                 counts = publish::spread(node, &published).await;
             }
             self.count_receivers(&published, &counts);

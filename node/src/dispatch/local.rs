@@ -18,7 +18,7 @@ use super::blocking::park::{self, Ground, Outcome};
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
-use super::room::{Need, RoomMade, Which, allowance, room_for, scratch_made};
+use super::room::{Need, RoomMade, Which, allowance, room_for, scratch_of_request};
 use super::route::Port;
 use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
@@ -31,7 +31,7 @@ use crate::replication::effect::Reach;
 use crate::replication::link::{Lane, Link};
 use crate::replication::primary::Admission;
 use crate::store::allocator::SHORT_BYTES_MAX;
-use crate::store::limit::{Denied, Leeway, Room, Stretch};
+use crate::store::limit::{Attempt, Denied, Leeway, Room, Stretch};
 use crate::store::partition::Role;
 use crate::store::partitions::Held;
 
@@ -142,9 +142,21 @@ impl Batch {
             return self.execute_held(node, held, visit, None);
         };
         let foreseen = held.keyspace.memory_bytes() + known;
-        let scratch = scratch_made(visit.spec, visit.args, self.room_made_for((visit.command, visit.id)));
-        let stretch = Stretch::new(node, foreseen + scratch, visit.may_take_long);
+        let which = (visit.command, visit.id);
+        let scratch = self.room_made_for(which).map_or(0, |made| made.scratch.bytes());
+        let attempt = match visit.may_take_long {
+            false => Attempt::Quick,
+            true if self.scratch_asked_by(which).is_none() => Attempt::Lengthy,
+            true => Attempt::Second,
+        };
+        let stretch =
+            Stretch::new(node, foreseen + scratch + scratch_of_request(visit.spec, visit.args), attempt);
         let has_run = self.execute_held(node, held, visit, Some(&stretch));
+        if let Some(Denied::Later(more)) = stretch.denial() {
+            self.outgrown.push((which, scratch + more));
+            self.spend_room(which);
+            self.wanted.get_or_insert(Wanted { partition: visit.id, lengthy: None, need: None });
+        }
         if has_run {
             let (id, surplus) = (visit.spec.id, held.keyspace.memory_bytes().saturating_sub(foreseen));
             node.limit.surplus.note(id, surplus, limit);
@@ -195,10 +207,11 @@ impl Batch {
             let prospect =
                 Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed, reach };
             let time = prospect.time(&self.means.source);
-            let lengthy = (time >= LENGTHY).then_some(command);
+            let asked = self.scratch_asked_by((command, id)).or((time >= LENGTHY).then_some(0));
+            let lengthy = asked.map(|_| command);
             let need = match self.room_made_for((command, id)).is_some() {
                 true => None,
-                false => Need::of(node, (command, id), &prospect, primary, visit.known, lengthy.is_some()),
+                false => Need::of(node, (command, id), &prospect, primary, visit.known, asked),
             };
             if lengthy.is_some() || need.is_some() {
                 self.wanted.get_or_insert(Wanted { partition: id, lengthy, need });
@@ -225,12 +238,13 @@ impl Batch {
             self.means.call(node, *args, &names, &mut partition.keyspace, &mut self.effects, reply);
         call.leeway = leeway;
         execute::run_on(spec.id, &mut call, &mut partition.history);
-        if leeway.and_then(Leeway::denial) == Some(Denied::NotHere) {
+        if let Some(denial) = leeway.and_then(Leeway::denial) {
             debug_assert_eq!(self.effects.count(), 0, "what has written goes on");
-            out.truncate(start);
-            self.effects.clear();
-            self.wanted.get_or_insert(Wanted { partition: id, lengthy: Some(command), need: None });
-            return false;
+            self.effects.notices.clear();
+            if denial != Denied::NoRoom {
+                out.truncate(start);
+                return false;
+            }
         }
         if let Some(parking) = parking {
             let (keyspace, now_ms) = (&mut partition.keyspace, self.means.now_ms);
@@ -315,6 +329,11 @@ impl Batch {
     #[inline]
     fn room_made_for(&self, which: Which) -> Option<&RoomMade> {
         self.room_made.as_ref().filter(|made| made.which == which)
+    }
+
+    #[inline]
+    fn scratch_asked_by(&self, which: Which) -> Option<usize> {
+        self.outgrown.iter().find(|(outgrown, _)| *outgrown == which).map(|&(_, bytes)| bytes)
     }
 
     #[inline]

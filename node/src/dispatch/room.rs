@@ -54,11 +54,12 @@ pub(super) struct RoomMade {
     pub is_promised: bool,
     refusal: Option<&'static str>,
     _promises: Vec<Promise>,
-    scratch: Scratch,
+    pub scratch: Scratch,
 }
 
 impl Need {
-    /// Of a command that is `known` to bring so many bytes, if it brings any. To be called under its partition's lock.
+    /// Of a command that is `known` to bring so many bytes, if it brings any; of a `lengthy` one, the scratch that it has
+    /// asked for. To be called under its partition's lock.
     #[inline]
     pub(super) fn of(
         node: &Node,
@@ -66,7 +67,7 @@ impl Need {
         prospect: &Prospect<'_>,
         primary: &Primary,
         known: Option<usize>,
-        is_lengthy: bool,
+        lengthy: Option<usize>,
     ) -> Option<Self> {
         let request_bytes = prospect.args.bytes();
         let copies = known.filter(|_| primary.is_followed()).and_then(|known| {
@@ -74,10 +75,9 @@ impl Need {
             let links = primary.links_to_ask(demand.stored + demand.scratch);
             (!links.is_empty()).then_some((links, demand))
         });
-        let scratch = match is_lengthy && node.live.maxmemory() > 0 {
-            true => prospect.scratch_bytes().max(node.scratch_of(prospect.spec.id)),
-            false => 0,
-        };
+        let scratch = lengthy
+            .filter(|_| node.live.maxmemory() > 0)
+            .map_or(0, |asked| asked.max(prospect.scratch_bytes()).max(node.scratch_of(prospect.spec.id)));
         (scratch > 0 || copies.is_some()).then(|| Self {
             which,
             request_bytes,
@@ -156,11 +156,10 @@ pub(super) fn room_for(
     }
 }
 
-/// Bytes that a write may take while it runs, beside what it is known to bring, since room was `made` for them.
+/// Bytes for which room was made where a write came in, beside what it is known to bring.
 #[inline]
-pub(super) fn scratch_made(spec: &CommandSpec, args: &Args<'_>, made: Option<&RoomMade>) -> usize {
-    let of_arguments = if is_unit(spec.id) { ARGUMENT_COPIES * args.bytes() } else { 0 };
-    of_arguments + made.map_or(0, |made| made.scratch.bytes())
+pub(super) fn scratch_of_request(spec: &CommandSpec, args: &Args<'_>) -> usize {
+    if is_unit(spec.id) { ARGUMENT_COPIES * args.bytes() } else { 0 }
 }
 
 /// How long the answer of a pop may be now.

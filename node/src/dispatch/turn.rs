@@ -28,7 +28,7 @@ pub(super) struct Wanted {
     pub partition: PartitionId,
     /// The command that needs another thread there, if one does.
     pub lengthy: Option<usize>,
-    /// Room that a command needs first. Without either, the partition was occupied.
+    /// Room that a command needs first. Without either, the partition was occupied, or a command was given up.
     pub need: Option<Need>,
 }
 

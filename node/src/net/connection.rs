@@ -204,10 +204,16 @@ impl Connection {
         if !self.batch.is_empty() {
             let input = std::mem::take(&mut self.input);
             // Other tasks may have run since: the lease is looked at behind every pause.
+            let mut written = Ok(());
             while !self.answer_batch(&input, self.node.clock().now()).await {
                 self.end_request();
-                self.write().await?;
+                // A batch runs to its end though its client is gone: that may not care for the replies to its writes.
+                if written.is_ok() {
+                    written = self.write().await;
+                }
+                self.output.clear();
             }
+            written?;
             self.input = input;
         }
         self.input.advance(consumed);

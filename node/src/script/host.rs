@@ -135,12 +135,13 @@ pub struct Terms {
 }
 
 impl Host for Commands<'_, '_> {
-    fn room_for(&self, lua: &Lua, bytes: usize) -> Result<(), &'static str> {
+    fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> Result<(), &'static str> {
         let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
         // Any instruction may copy all that it holds, unseen.
         let own = lua.used_memory().saturating_sub(self.lua_bytes);
-        let want = self.call.want(bytes.max(own));
-        let want = Want { held: want.held + own, goes_on: want.goes_on || self.terms.allows_full, ..want };
+        let want = self.call.want(more.max(own));
+        let want =
+            Want { held: want.held + own + outside, goes_on: want.goes_on || self.terms.allows_full, ..want };
         self.watch.excuse(leeway.grant(want).map_err(|_| NO_ROOM)?);
         Ok(())
     }
@@ -148,7 +149,7 @@ impl Host for Commands<'_, '_> {
     fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
         let (watch, bytes) = (self.watch, bytes_of(words));
         let is_resp3 = watch.is_resp3();
-        self.stop_unless_room(lua, bytes)?;
+        self.stop_unless_room(lua, 0, bytes)?;
         let (mut short, ranges) = match arguments(words, bytes) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
@@ -168,7 +169,7 @@ impl Host for Commands<'_, '_> {
         let size = out.len();
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
         if size >= HELD_BYTES_MIN {
-            self.stop_unless_room(lua, 2 * size)?;
+            self.stop_unless_room(lua, size, size)?;
         }
         Ok(match ReplyDecoder::new().decode(&mut out) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
@@ -191,8 +192,8 @@ impl<'c, 'a> Commands<'c, 'a> {
         Ok(Self { call, watch, rights, terms, database, marks_access, lua_bytes, published: 0, grown: 0 })
     }
 
-    fn stop_unless_room(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
-        self.room_for(lua, bytes).map_err(|text| self.watch.stop(lua, text.to_owned()))
+    fn stop_unless_room(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
+        self.room_for(lua, outside, more).map_err(|text| self.watch.stop(lua, text.to_owned()))
     }
 
     fn run(

@@ -17,11 +17,11 @@ pub trait Host {
     /// When the interpreter has no memory left, or the script is stopped.
     fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>>;
 
-    /// Returns when there is room for what the script holds, and for so many bytes that it is about to take.
+    /// Returns when there is room for what the script holds, also `outside` its interpreter, and for `more`; both are bytes.
     ///
     /// # Errors
     /// With the text of the error reply, when it has to stop.
-    fn room_for(&self, lua: &Lua, bytes: usize) -> Result<(), &'static str>;
+    fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> Result<(), &'static str>;
 }
 
 scoped_thread_local! {
@@ -38,8 +38,8 @@ pub fn with_host<R>(host: &mut dyn Host, run: impl FnOnce() -> R) -> R {
 ///
 /// # Errors
 /// The same.
-pub fn room_for(lua: &Lua, bytes: usize) -> Result<(), &'static str> {
-    if HOST.is_set() { HOST.with(|host| host.room_for(lua, bytes)) } else { Ok(()) }
+pub fn room_for(lua: &Lua, outside: usize, more: usize) -> Result<(), &'static str> {
+    if HOST.is_set() { HOST.with(|host| host.room_for(lua, outside, more)) } else { Ok(()) }
 }
 
 /// `redis.call`: the reply of a command as a value; an error ends the script, or is caught.

@@ -117,6 +117,7 @@ impl Encoder<'_> {
         if self.values.is_multiple_of(VALUES) {
             self.watch.look(self.lua)?;
         }
+        self.watch.room_for_text(self.lua, &self.out)?;
         if self.out.len() > TEXT_BYTES_MAX {
             return Err(raise::at(self.lua, "Cannot serialise: the text is too long"));
         }

@@ -17,17 +17,20 @@ fn eval(bench: &mut Bench, source: &str) -> String {
     String::from_utf8_lossy(&bench.run(&[b"eval", source.as_bytes(), b"1", b"k"])).replace("\r\n", "|")
 }
 
-const GROWING: [&str; 4] = [
+const GROWING: [&str; 6] = [
+    "local s = string.rep('v', 1e3):gsub('v', string.rep('v', 2e3))",
+    "local t, s = {}, string.rep('v', 1e4) for i = 1, 200 do t[i] = s end cjson.encode(t)",
+    "local t, s = {}, string.rep('v', 1e4) for i = 1, 200 do t[i] = s end cmsgpack.pack(t)",
     "local s = string.rep('v', 2e6)",
     "local s = redis.call('get', 'k')",
     "local t = {} for i = 1, 1e5 do t[i] = {} end",
-    "pcall(function() while true do pcall(string.rep, 'v', 2e6) end end)",
 ];
 
 #[test]
 fn one_that_gets_nothing_writes_nothing_whatever_it_catches() {
     let nested = "redis.pcall('sinterstore', '{k}r', '{k}s')";
-    for source in GROWING.into_iter().chain([nested]) {
+    let stubborn = "pcall(function() while true do pcall(string.rep, 'v', 2e6) end end)";
+    for source in GROWING.into_iter().chain([nested, stubborn]) {
         let mut bench = tight();
         let reply = eval(&mut bench, &format!("{source} return redis.call('del', 'k')"));
         assert!(reply.starts_with("-OOM the script"), "{source}: {reply}");
@@ -39,7 +42,7 @@ fn one_that_gets_nothing_writes_nothing_whatever_it_catches() {
 
 #[test]
 fn one_goes_on_that_has_written_or_will_not_or_allows_it() {
-    for source in &GROWING[..3] {
+    for source in GROWING {
         for head in ["redis.call('set', '{k}n', 1)", "#!lua flags=no-writes\n", "#!lua flags=allow-oom\n"] {
             assert_eq!(eval(&mut tight(), &format!("{head} {source} return 1")), ":1|", "{head} {source}");
         }

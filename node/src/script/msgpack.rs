@@ -70,6 +70,7 @@ impl Packer<'_> {
         if self.values.is_multiple_of(VALUES) {
             self.watch.look(self.lua)?;
         }
+        self.watch.room_for_text(self.lua, &self.out)?;
         let out = &mut self.out;
         if out.len() > PACKED_BYTES_MAX {
             return Ok(());

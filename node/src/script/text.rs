@@ -298,6 +298,7 @@ fn gsub(lua: &Lua, watch: &Watch, guard: &Guard, words: &MultiValue) -> mlua::Re
         if out.len() > MEMORY_MAX {
             return Err(raise::no_memory());
         }
+        watch.room_for_text(lua, &out)?;
         if is_anchored {
             break;
         }
@@ -362,7 +363,7 @@ fn rep(lua: &Lua, watch: &Watch, words: &MultiValue) -> mlua::Result<LuaString> 
         return Err(raise::no_memory());
     }
     // It is made here, and copied into the interpreter.
-    watch.room_for(lua, 2 * text.len() * count)?;
+    watch.room_for(lua, 0, 2 * text.len() * count)?;
     lua.create_string(text.repeat(count))
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use korum_protocol::acl::User;
+use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{HookTriggers, Lua, VmState};
 
 use super::cache::{Kind, Scripts};
@@ -168,17 +169,26 @@ impl Watch {
                 ),
             }
         } else {
-            return self.room_for(lua, 0);
+            return self.room_for(lua, 0, 0);
         };
         Err(self.stop(lua, text))
     }
 
-    /// Returns when the script may take so many bytes more.
+    /// Returns when the script, for which the host holds so many bytes `outside` the interpreter, may take `more`.
     ///
     /// # Errors
     /// As [`Self::look`].
-    pub fn room_for(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
-        invoke::room_for(lua, bytes).map_err(|text| self.stop(lua, text.to_owned()))
+    pub fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
+        invoke::room_for(lua, outside, more).map_err(|text| self.stop(lua, text.to_owned()))
+    }
+
+    /// The same for a text that the host is making, and will copy into the interpreter.
+    ///
+    /// # Errors
+    /// As [`Self::look`].
+    #[inline]
+    pub fn room_for_text(&self, lua: &Lua, text: &[u8]) -> mlua::Result<()> {
+        if text.len() < HELD_BYTES_MIN { Ok(()) } else { self.room_for(lua, text.len(), text.len()) }
     }
 
     /// Stops the script, whose reply is an error with this text. Gives the error that ends it.

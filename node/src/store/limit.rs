@@ -49,7 +49,8 @@ use self::brim::Brim;
 pub use self::brim::{BRIM_LOOK, Inlet};
 pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
-pub use self::leeway::{Denied, Leeway, Stretch, Want};
+use self::leeway::Stretches;
+pub use self::leeway::{Attempt, Denied, Leeway, Stretch, Want};
 pub use self::pages::choose_pages;
 use self::peers::Peers;
 pub use self::peers::room_for_copy;
@@ -125,6 +126,7 @@ pub struct Limit {
     brim: Brim,
     bookings: Bookings,
     scratches: Scratches,
+    stretches: Stretches,
     swell: Swell,
     ration: Ration,
     shares: ArcSwap<Shares>,
@@ -191,6 +193,7 @@ impl Limit {
             brim: Brim::default(),
             bookings: Bookings::default(),
             scratches: Scratches::default(),
+            stretches: Stretches::default(),
             swell: Swell::default(),
             ration: Ration::new(),
             shares: ArcSwap::default(),

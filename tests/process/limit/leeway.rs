@@ -53,7 +53,33 @@ fn so_it_is_in_a_transaction_and_for_many_short_writes() {
 }
 
 #[test]
-fn and_for_an_intersection() {
+fn a_script_that_asks_for_over_half_of_the_data_is_refused_before_keys_go_or_not_at_all() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    fill_with_long_values(&mut client);
+    let evicted = client.figure("evicted_keys");
+    assert!(eval(&mut client, "return #string.rep('v', 3 * ARGV[1])", "k").text().starts_with("OOM"));
+    assert!(client.figure("evicted_keys") < evicted + 20, "hardly a key goes for what is refused");
+    let by_steps = "local t = {} for i = 1, 70 do t[i] = string.rep('v', 1e6 + i) end return #t";
+    assert_eq!(eval(&mut client, by_steps, "k").integer(), Some(70));
+    assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn keys_of_its_own_partition_go_for_it_too() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    for number in 0..300 {
+        assert!(run(&mut client, &format!("SET {{t}}{number} V"), 900_000).is_ok());
+    }
+    assert_eq!(eval(&mut client, MAKING, "{t}made").integer(), Some(VALUE_BYTES));
+    assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn room_is_made_for_an_intersection() {
     let _alone = alone();
     let cluster = Cluster::start(1);
     let mut client = limit(&cluster, 0, "volatile-lru");

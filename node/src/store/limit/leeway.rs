@@ -1,25 +1,26 @@
 //! Room for what a write finds out only while it runs.
 //!
-//! For: what scripts make, and results such as an intersection. The command tells before it takes memory, under its
-//! partition's lock, and its thread waits while keys of other partitions go.
+//! For: what scripts make, and results such as an intersection. The command tells before it takes memory.
 //! Not here: what is known beforehand (`scratch`) or guessed (`surplus`), what commands tell (`command`, `script::host`).
 //!
-//! A worker may not wait, so there the command is given up, and begun anew as a lengthy one. One that has written is
-//! neither given up nor refused: it could not be undone.
+//! When keys have to go for it the first time, it is given up, and begun anew behind that. Later, or once it has written,
+//! it waits under its partition's lock, where only keys of other partitions can go; a worker cannot wait at all.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use tokio::sync::MutexGuard;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::coming::SEARCH_WAIT;
-use super::scratch::{self, FREE_PART, Progress, TURN_WAIT};
+use super::scratch::{self, Excuse, FREE_PART, Progress, TURN_WAIT};
 use super::{BRIM_LOOK, Coming, Inlet, Room};
 use crate::executor::pause;
 use crate::node::Node;
 
 /// The longest that one command waits in all: its partition waits too, and a node that has forwarded it gives up.
 const WAIT_MAX: Duration = Duration::from_millis(2500);
+/// One that was granted this part of what any may take is not refused for its size any more.
+const COMMITTED_PART: usize = 8;
 /// So much is not worth asking for under any limit, bytes: what a usual script leaves to the collector is less.
 const STEP_BYTES_MIN: usize = 1 << 20;
 
@@ -49,10 +50,30 @@ pub struct Want {
 /// Why it gets nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Denied {
-    /// It does not fit, or over half of the data would have to go.
+    /// It does not fit, or over half of the data would have to go at once.
     NoRoom,
-    /// It would have to wait, on a thread that may not.
-    NotHere,
+    /// It is to begin anew when so many bytes more have room.
+    Later(usize),
+}
+
+/// What the commands of a node share that wait under a lock.
+#[derive(Default)]
+pub(super) struct Stretches {
+    /// Two that wait together would both take the room that was made for one.
+    turn: Mutex<()>,
+    /// Their own: where they wait in vain, others need not.
+    excuse: Excuse,
+}
+
+/// How a command runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Attempt {
+    /// On a worker.
+    Quick,
+    /// On a thread that may wait.
+    Lengthy,
+    /// The same, behind [`Denied::Later`].
+    Second,
 }
 
 /// The leeway of one command under a memory limit. What it was granted counts against the limit until this is dropped.
@@ -60,7 +81,7 @@ pub struct Stretch<'n> {
     node: &'n Node,
     /// Of what it holds, so many bytes have room without asking.
     foreseen: usize,
-    may_wait: bool,
+    attempt: Attempt,
     denial: Cell<Option<Denied>>,
     granted: RefCell<Granted<'n>>,
 }
@@ -76,11 +97,11 @@ struct Granted<'n> {
 }
 
 impl<'n> Stretch<'n> {
-    /// For a command whose partition has room to grow to `foreseen` bytes, on a thread that `may_wait`.
+    /// For a command whose partition has room to grow to `foreseen` bytes.
     #[must_use]
     #[inline]
-    pub fn new(node: &'n Node, foreseen: usize, may_wait: bool) -> Self {
-        Self { node, foreseen, may_wait, denial: Cell::new(None), granted: RefCell::default() }
+    pub fn new(node: &'n Node, foreseen: usize, attempt: Attempt) -> Self {
+        Self { node, foreseen, attempt, denial: Cell::new(None), granted: RefCell::default() }
     }
 
     /// Grants `all` bytes beyond what was foreseen.
@@ -95,9 +116,11 @@ impl<'n> Stretch<'n> {
         let is_tight = all as u64 + Inlet::Client.allowance(node.live.maxmemory()) > spare;
         let (evicts, most) = (is_tight && node.policy().is_some(), scratch::most(node).max(spare as usize));
         if is_tight && !want.goes_on {
-            if evicts && !self.may_wait {
-                return Err(Denied::NotHere);
+            if evicts && self.attempt != Attempt::Second {
+                return Err(if all > most { Denied::NoRoom } else { Denied::Later(all) });
             }
+            // Keys that have gone for it shall not have gone in vain: then it gets what can be had.
+            let all = if evicts && coming.bytes() >= most / COMMITTED_PART { all.min(most) } else { all };
             let room = || node.room_ahead(all, coming.bytes());
             let last_room =
                 || std::iter::repeat_with(room).find(|room| *room != Room::Later || !waits_on(SEARCH_WAIT));
@@ -106,14 +129,15 @@ impl<'n> Stretch<'n> {
             }
         }
         coming.set(all.min(most));
-        if evicts && self.may_wait && all <= most {
-            // Two that wait together would both take the room that was made for one.
-            let turn = || node.limit.scratches.stretches.try_lock().ok();
+        if evicts && self.attempt != Attempt::Quick && all <= most {
+            let turn = || node.limit.stretches.turn.try_lock().ok();
             granted.turn.get_or_insert_with(|| {
                 std::iter::repeat_with(turn).find(|turn| turn.is_some() || !waits_on(TURN_WAIT)).flatten()
             });
             let mut progress = Progress::default();
-            while scratch::look_for_room(node, want.more, &mut progress).is_none() && waits_on(WAIT_MAX) {}
+            while node.limit.stretches.excuse.look(node, want.more, &mut progress).is_none()
+                && waits_on(WAIT_MAX)
+            {}
         }
         let waited = node.clock().now().since(began);
         (granted.bytes, granted.waited) = (all, granted.waited + waited);

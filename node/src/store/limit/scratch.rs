@@ -36,11 +36,12 @@ pub(super) struct Scratches {
     requests: Arc<Mutex<()>>,
     /// That of results, which is asked for later: a write may need both.
     results: Arc<Mutex<()>>,
-    /// That of those that ask while they run (`leeway`), and may have both.
-    pub(super) stretches: Mutex<()>,
-    /// Until when nobody waits for room, since that was in vain; a [`Tick`].
-    excused_until: AtomicU64,
+    excuse: Excuse,
 }
+
+/// Until when nobody waits for room, since that was in vain; a [`Tick`].
+#[derive(Default)]
+pub(super) struct Excuse(AtomicU64);
 
 /// Room for one write. It counts against the limit until this is dropped.
 #[derive(Default)]
@@ -151,19 +152,20 @@ impl Progress {
 pub(super) async fn wait_for_room(node: &Node, bytes: usize) -> bool {
     let mut progress = Progress::default();
     loop {
-        if let Some(has_room) = look_for_room(node, bytes, &mut progress) {
+        if let Some(has_room) = node.limit.scratches.excuse.look(node, bytes, &mut progress) {
             return has_room;
         }
         sleep(BRIM_LOOK).await;
     }
 }
 
-/// One look of that wait; `None` if another one is due after [`BRIM_LOOK`].
-pub(super) fn look_for_room(node: &Node, bytes: usize, progress: &mut Progress) -> Option<bool> {
-    let excused_until = &node.limit.scratches.excused_until;
-    let (missing, now) = (node.ask_for_resident(bytes), node.clock().now());
-    if progress.standstill(missing, now) >= PATIENCE {
-        excused_until.store((now + EXCUSE).0, Relaxed);
+impl Excuse {
+    /// One look of such a wait; `None` if another one is due after [`BRIM_LOOK`].
+    pub(super) fn look(&self, node: &Node, bytes: usize, progress: &mut Progress) -> Option<bool> {
+        let (missing, now) = (node.ask_for_resident(bytes), node.clock().now());
+        if progress.standstill(missing, now) >= PATIENCE {
+            self.0.store((now + EXCUSE).0, Relaxed);
+        }
+        (missing == 0 || now.0 < self.0.load(Relaxed)).then_some(missing == 0)
     }
-    (missing == 0 || now.0 < excused_until.load(Relaxed)).then_some(missing == 0)
 }

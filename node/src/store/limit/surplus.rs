@@ -2,7 +2,7 @@
 //!
 //! For: `COPY`, `BITOP`, `SUNIONSTORE`, scripts and kin. If each made room for its few bytes only, they would write faster
 //! than keys go; so each is taken to bring as much more as the last ones of its name did.
-//! Not here: growth that a request names (`command::growth`), making the room (`here`).
+//! Not here: growth that a request names (`command::growth`), making the room (`here`), what they tell while they run (`leeway`).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
