@@ -180,7 +180,7 @@ impl Batch {
         if self.is_given_up() {
             return false;
         }
-        let (partition, worst) = (&mut **guard, self.worst_credit(spec, args, caller));
+        let (partition, worst) = (&mut **guard, self.worst_credit(visit));
         let admitted = match &mut partition.role {
             Role::Primary(primary) if worst < Balance::Spent && !primary.has_credit(worst) => None,
             Role::Primary(primary) if primary.admits(true) == Admission::Ready => Some((primary, false)),
@@ -294,8 +294,9 @@ impl Batch {
     /// With how little of the credit of short writes a command runs. A forwarded one is sent again for each attempt, and would
     /// seldom come at the right moment: the second half is for those. Large writes have a credit of their own.
     #[inline]
-    fn worst_credit(&self, spec: &CommandSpec, args: &Args<'_>, caller: Caller) -> Balance {
-        if !spec.flags.contains(Flags::WRITE) || self.is_overdue || args.bytes() >= PIECE_BYTES {
+    fn worst_credit(&self, &Visit { command, id, spec, args, caller, .. }: &Visit<'_>) -> Balance {
+        let is_large = args.bytes() >= PIECE_BYTES || self.is_promised((command, id));
+        if !spec.flags.contains(Flags::WRITE) || self.is_overdue || is_large {
             Balance::Spent
         } else if caller.port == Port::Forwarded {
             Balance::Low
@@ -332,6 +333,11 @@ impl Batch {
     }
 
     #[inline]
+    fn is_promised(&self, which: Which) -> bool {
+        self.room_made_for(which).is_some_and(|made| made.is_promised)
+    }
+
+    #[inline]
     fn scratch_asked_by(&self, which: Which) -> Option<usize> {
         self.outgrown.iter().find(|(outgrown, _)| *outgrown == which).map(|&(_, bytes)| bytes)
     }
@@ -346,9 +352,8 @@ impl Batch {
     fn links_take_long(&self, node: &Node, which @ (_, id): Which, bytes: usize, caller: Caller) -> bool {
         let is_large = bytes >= PIECE_BYTES;
         // A large write that is forwarded would be sent again for each attempt, and seldom come at the right moment.
-        let goes_anyway = self.is_overdue
-            || is_large && caller.port == Port::Forwarded
-            || self.room_made_for(which).is_some_and(|made| made.is_promised);
+        let goes_anyway =
+            self.is_overdue || is_large && caller.port == Port::Forwarded || self.is_promised(which);
         let is_welcome =
             |link: &Link| !link.is_paused(node.clock().now()) && (!is_large || link.ask_for_credit());
         let has_room =

@@ -28,6 +28,9 @@ const ASKING_PART: u32 = 2;
 /// For so many copies of a script's or a transaction's arguments room is made where they come in (`net::front`).
 const ARGUMENT_COPIES: usize = 3;
 
+/// This part of the scratch that a write has asked for, or is guessed to need, is taken to be stored.
+const STORED_PART: usize = 2;
+
 /// A command of a batch, on one partition.
 pub(super) type Which = (usize, PartitionId);
 
@@ -70,14 +73,14 @@ impl Need {
         lengthy: Option<usize>,
     ) -> Option<Self> {
         let request_bytes = prospect.args.bytes();
+        let lengthy = lengthy.filter(|_| node.live.maxmemory() > 0);
+        let unknown = lengthy.map_or(0, |asked| asked.max(node.scratch_of(prospect.spec.id)));
         let copies = known.filter(|_| primary.is_followed()).and_then(|known| {
-            let demand = demand(prospect, known)?;
+            let demand = demand(prospect, known, unknown / STORED_PART)?;
             let links = primary.links_to_ask(demand.stored + demand.scratch);
             (!links.is_empty()).then_some((links, demand))
         });
-        let scratch = lengthy
-            .filter(|_| node.live.maxmemory() > 0)
-            .map_or(0, |asked| asked.max(prospect.scratch_bytes()).max(node.scratch_of(prospect.spec.id)));
+        let scratch = lengthy.map_or(0, |_| unknown.max(prospect.scratch_bytes()));
         (scratch > 0 || copies.is_some()).then(|| Self {
             which,
             request_bytes,
@@ -117,10 +120,12 @@ impl Need {
     }
 }
 
-/// What a write takes at a replica, if that is enough to ask for.
+/// What a write takes at a replica, if that is enough to ask for. Where its keys tell nothing, it is `likely` to store so many
+/// bytes more than is `known`.
 #[inline]
-fn demand(prospect: &Prospect<'_>, known: usize) -> Option<Demand> {
+fn demand(prospect: &Prospect<'_>, known: usize, likely: usize) -> Option<Demand> {
     let result = prospect.result_bytes();
+    let known = known + if result == 0 { likely } else { 0 };
     (known + result >= ASKING_BYTES_MIN).then(|| {
         let Prospect { spec, args, .. } = prospect;
         let is_one_value = kept_places(spec.id).is_some_and(|(first, step)| {

@@ -115,8 +115,9 @@ pub struct Commands<'c, 'a> {
     /// The database that it has chosen.
     database: u8,
     marks_access: bool,
-    /// What the interpreter held when it began.
+    /// What the interpreter held when it began, and what its call did.
     lua_bytes: usize,
+    held_bytes: usize,
     /// Bytes that it has published.
     published: usize,
     /// Bytes by which it has made strings grow; one that it deletes is freed only at its end.
@@ -137,11 +138,15 @@ pub struct Terms {
 impl Host for Commands<'_, '_> {
     fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> Result<(), &'static str> {
         let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
-        // Any instruction may copy all that it holds, unseen.
-        let own = lua.used_memory().saturating_sub(self.lua_bytes);
-        let want = self.call.want(more.max(own));
-        let want =
-            Want { held: want.held + own + outside, goes_on: want.goes_on || self.terms.allows_full, ..want };
+        let (own, Want { held, goes_on, .. }) =
+            (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(0));
+        // Any instruction may copy all that it holds, unseen. What it has written is taken for that copy.
+        let copy = own.saturating_sub(held.saturating_sub(self.held_bytes));
+        let want = Want {
+            held: held + own + outside,
+            more: more.max(copy),
+            goes_on: goes_on || self.terms.allows_full,
+        };
         self.watch.excuse(leeway.grant(want).map_err(|_| NO_ROOM)?);
         Ok(())
     }
@@ -188,8 +193,19 @@ impl<'c, 'a> Commands<'c, 'a> {
         let rights = rights_of(call)?;
         watch.ask_as(rights.clone());
         let (marks_access, database) = (call.looks.marks_access, call.names.database());
-        let lua_bytes = lua.used_memory();
-        Ok(Self { call, watch, rights, terms, database, marks_access, lua_bytes, published: 0, grown: 0 })
+        let (lua_bytes, held_bytes) = (lua.used_memory(), call.want(0).held);
+        Ok(Self {
+            call,
+            watch,
+            rights,
+            terms,
+            database,
+            marks_access,
+            lua_bytes,
+            held_bytes,
+            published: 0,
+            grown: 0,
+        })
     }
 
     fn stop_unless_room(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
