@@ -31,6 +31,15 @@ pub(crate) struct Held {
 pub struct Mark {
     pub(crate) bytes: usize,
     pub(crate) strings: usize,
+    /// Bytes of those strings.
+    held: usize,
+}
+
+impl Mark {
+    /// The place behind so many copied bytes, before any string.
+    pub(crate) fn behind(bytes: usize) -> Self {
+        Self { bytes, ..Self::default() }
+    }
 }
 
 impl Held {
@@ -39,12 +48,13 @@ impl Held {
         self.strings.push((at, string));
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.strings.len()
+    /// The place behind all of them, and behind so many copied bytes.
+    pub(crate) fn mark(&self, bytes: usize) -> Mark {
+        Mark { bytes, strings: self.strings.len(), held: self.total }
     }
 
     pub(crate) fn total_since(&self, mark: Mark) -> usize {
-        self.strings[mark.strings..].iter().map(|(_, string)| string.len()).sum()
+        self.total - mark.held
     }
 
     pub(crate) fn truncate(&mut self, count: usize) {
@@ -113,7 +123,7 @@ impl Rope {
     /// The present end.
     #[must_use]
     pub fn mark(&self) -> Mark {
-        Mark { bytes: self.bytes.len(), strings: self.held.count() }
+        self.held.mark(self.bytes.len())
     }
 
     /// Bytes after a mark.
@@ -194,7 +204,7 @@ impl Rope {
     pub fn after_prefix(&self, prefix: &[u8]) -> Option<Mark> {
         let is_before = self.held.strings.first().is_some_and(|(at, _)| *at < prefix.len());
         let begins = !is_before && self.bytes.starts_with(prefix);
-        begins.then_some(Mark { bytes: prefix.len(), strings: 0 })
+        begins.then_some(Mark::behind(prefix.len()))
     }
 
     /// All bytes in one piece, copied only if some are held.
@@ -218,7 +228,7 @@ impl Rope {
 
     /// All bytes, in order, in pieces that share what is held. Leaves the rope empty.
     pub fn take_pieces(&mut self) -> VecDeque<Bytes> {
-        let mut pieces = VecDeque::with_capacity(2 * self.held.count() + 1);
+        let mut pieces = VecDeque::with_capacity(2 * self.held.strings.len() + 1);
         let mut taken = 0;
         let mut bytes = self.bytes.split().freeze();
         for (position, string) in self.held.strings.drain(..) {

@@ -82,6 +82,22 @@ fn other_partitions_are_served_meanwhile_though_somebody_asks_for_its_own() {
 }
 
 #[test]
+fn a_write_of_very_many_short_arguments_holds_up_no_other_partition() {
+    let _alone = alone();
+    let (cluster, primary, _) = with_set(0, "20s");
+    let near = cluster.key_of("near", primary);
+    let mut client = patient(&cluster, primary);
+    for (command, each, stored) in [("SADD", "", 200_000), ("HSET", " 1", 200_000), ("ZADD", " 1", 1)] {
+        let items: String = (0..200_000).map(|item| format!(" {item:012}{each}")).collect();
+        let write = [words(&format!("{command} {{big}}{command}{items}"))];
+        let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], || {
+            assert_eq!(client.pipeline(&write).expect("an answer")[0].integer(), Some(stored));
+        });
+        assert!(beside < took / 2, "{command}: another partition waited {beside:?} of {took:?}");
+    }
+}
+
+#[test]
 fn a_pipeline_that_is_lengthy_only_as_a_whole_lets_others_in_between() {
     let _alone = alone();
     let (cluster, primary, other) = with_set(10_000, "20s");

@@ -117,8 +117,7 @@ fn list(args: Args<'_>, registry: &Registry, now: Tick, reply: &mut ReplyWriter<
             Err(text) => return reply.error(&text),
         },
         (4.., Some("id")) => {
-            let ids: Option<Vec<u64>> =
-                args.tail(3).iter().map(|id| u64::try_from(integer(id)?).ok()).collect();
+            let ids: Option<_> = args.tail(3).iter().map(|id| u64::try_from(integer(id)?).ok()).collect();
             if ids.is_none() {
                 return reply.error("ERR Invalid client ID");
             }
@@ -171,7 +170,7 @@ fn kill_filter(options: Args<'_>, me: &Client, users: &Users, filter: &mut Filte
             "id" => {
                 let id =
                     integer(value).filter(|&id| id > 0).ok_or("ERR client-id should be greater than 0")?;
-                filter.ids = Some(vec![id.cast_unsigned()]);
+                filter.ids = Some([id.cast_unsigned()].into());
             }
             "type" => filter.kind = Some(client_type(value)?),
             "addr" => filter.address = Some(text()),

@@ -12,11 +12,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
+use korum_protocol::rdb::payload;
 use korum_protocol::resp::Args;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::args::is;
 use super::growth::end_of;
+use super::repeats::repeated_bytes;
 use super::unit::Unit;
 use super::{Names, geo, list, sorted_set, stream};
 use crate::replication::effect::Reach;
@@ -67,6 +69,10 @@ enum Cost {
     Common(usize),
     /// The items that it takes or answers with.
     Items(usize),
+    /// The collection that it sorts, for each `GET`.
+    Sorting,
+    /// What its payload holds, unpacked.
+    Payload,
     /// The HyperLogLogs of all its keys.
     Sketches,
     /// The list that it searches.
@@ -90,8 +96,8 @@ impl Cost {
     fn of(id: CommandId) -> Option<Self> {
         use CommandId::*;
         Some(match id {
-            SAdd | SRem | SMIsMember | XAdd | XDel | HDel | PfAdd | Restore | ZMScore | HTtl | HPTtl
-            | HExpireTime | HPExpireTime => Self::Arguments(ITEM),
+            SAdd | SRem | SMIsMember | XAdd | XDel | HDel | PfAdd | ZMScore | HTtl | HPTtl | HExpireTime
+            | HPExpireTime => Self::Arguments(ITEM),
             ZAdd | ZIncrBy | GeoAdd | HSetEx => Self::Arguments(ORDERED / 2),
             ZRem | GeoPos | GeoHash | XAck | XClaim | HExpire | HPExpire | HExpireAt | HPExpireAt
             | HPersist => Self::Arguments(ORDERED),
@@ -101,9 +107,9 @@ impl Cost {
             HGetEx => Self::Fields(ORDERED),
             PfCount | PfMerge => Self::Sketches,
             MGet => Self::Keys,
-            Sort | SortRo | Lcs | BitCount | BitPos | BitOp | SUnionStore | SDiffStore | Debug => {
-                Self::Values(ITEM)
-            }
+            Sort | SortRo => Self::Sorting,
+            Restore => Self::Payload,
+            Lcs | BitCount | BitPos | BitOp | SUnionStore | SDiffStore | Debug => Self::Values(ITEM),
             ZUnionStore | ZDiffStore => Self::Values(ORDERED),
             SInterCard | SInterStore | ZInterCard => Self::Common(ITEM),
             ZInterStore => Self::Common(ORDERED),
@@ -275,7 +281,8 @@ impl Prospect<'_> {
     }
 
     fn time_of(&self, cost: Cost) -> Duration {
-        let time = Duration::from_nanos(self.nanos(cost) as u64);
+        let repeated = if self.is_followed { repeated_bytes(self.spec.id, self.args) } else { 0 };
+        let time = Duration::from_nanos(self.nanos(cost).saturating_add(repeated) as u64);
         if time >= LENGTHY / SHARED_TIMES && self.changes_what_is_shared() {
             time * SHARED_TIMES
         } else {
@@ -332,6 +339,13 @@ impl Prospect<'_> {
             Cost::Items(each) => {
                 self.sum(|at, value| self.items(at, value).saturating_mul(each + value.copied_bytes_each()))
             }
+            Cost::Sorting => {
+                let gets = args.iter().filter(|word| is(word, "get")).count();
+                let unseen = gets * self.keyspace.table_bytes().min(PARTITION_BYTES_MIN);
+                self.sum(|_, value| whole(value, ITEM)).saturating_mul(gets.max(1)).max(unseen)
+            }
+            Cost::Payload if args[3].len() >= LENGTHY_BYTES => LENGTHY_BYTES,
+            Cost::Payload => payload::size(&args[3]).map_or(0, |size| size.strings * ITEM + size.bytes),
             Cost::Sketches => self.sum(|_, value| value.state_bytes() * SKETCH_BYTE),
             Cost::Search => match self.value(1) {
                 Some(ValueRef::List(list)) => {

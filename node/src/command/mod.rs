@@ -28,7 +28,9 @@ pub mod looks;
 pub mod names;
 mod later;
 mod lengthy;
+mod operand;
 mod removal;
+mod repeats;
 mod result;
 // About keys, under a partition's lock.
 pub mod bitmap;

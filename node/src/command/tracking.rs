@@ -162,8 +162,16 @@ fn check(options: Options, present: Option<Options>, prefixes: &[&[u8]]) -> Resu
     Ok(())
 }
 
+/// Prefixes of one client: each is compared with all others, and with every key that changes.
+const PREFIXES_MAX: usize = 1024;
+
 /// No prefix may begin with another one.
 fn check_prefixes(prefixes: &[&[u8]], present: &[bytes::Bytes]) -> Result<(), String> {
+    if prefixes.len() + present.len() > PREFIXES_MAX {
+        return Err(format!(
+            "ERR a client can track at most {PREFIXES_MAX} prefixes; use fewer and shorter ones"
+        ));
+    }
     let overlap = |one: &[u8], other: &[u8]| one.starts_with(other) || other.starts_with(one);
     let text = |what: &str, one: &[u8], other: &[u8]| {
         let [one, other] = [one, other].map(String::from_utf8_lossy);

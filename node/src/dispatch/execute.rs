@@ -235,7 +235,10 @@ pub fn run(id: CommandId, call: &mut Call<'_>) {
         CommandId::KorumClear => partition::clear,
         _ => not_about_keys,
     };
-    run(call);
+    match call.room_for_repeats(id) {
+        Ok(()) => run(call),
+        Err(text) => call.reply.error(&text),
+    }
 }
 
 fn not_about_keys(call: &mut Call<'_>) {

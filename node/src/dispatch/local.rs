@@ -29,7 +29,8 @@ use crate::node::Node;
 use crate::replication::credit::Balance;
 use crate::replication::effect::Reach;
 use crate::replication::link::{Lane, Link};
-use crate::replication::primary::Admission;
+use crate::replication::primary::{Admission, Primary};
+use crate::store::Keyspace;
 use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::limit::{Attempt, Denied, Leeway, Room, Stretch};
 use crate::store::partition::Role;
@@ -49,6 +50,14 @@ struct Visit<'a> {
     /// [What it is known to bring](Batch::known_bytes).
     known: Option<usize>,
     may_take_long: bool,
+}
+
+/// What a command may do to its partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Any,
+    /// It may not even remove what has expired.
+    ReadOnly,
 }
 
 impl Batch {
@@ -183,16 +192,12 @@ impl Batch {
         let (partition, worst) = (&mut **guard, self.worst_credit(visit));
         let admitted = match &mut partition.role {
             Role::Primary(primary) if worst < Balance::Spent && !primary.has_credit(worst) => None,
-            Role::Primary(primary) if primary.admits(true) == Admission::Ready => Some((primary, false)),
-            // While a copy is away nothing may change: what has expired stays hidden only where all remove it, so
-            // whoever may meet it waits.
-            Role::Primary(primary) if !is_write && primary.admits(false) == Admission::Ready => {
-                let is_due = partition.keyspace.next_deadline().is_some_and(|due| self.means.now_ms > due);
-                (!is_due).then_some((primary, true))
+            Role::Primary(primary) => {
+                self.access(primary, &partition.keyspace, is_write).map(|access| (primary, access))
             }
-            Role::Primary(_) | Role::Replica { .. } | Role::Target { .. } | Role::Absent => None,
+            Role::Replica { .. } | Role::Target { .. } | Role::Absent => None,
         };
-        let Some((primary, is_read_only)) = admitted else {
+        let Some((primary, access)) = admitted else {
             if let Some(primary) = guard.as_primary_mut() {
                 primary
                     .hold_up_unless(|link| !link.is_full(Lane::Small) && link.has_credit(Lane::Small, worst));
@@ -206,18 +211,9 @@ impl Batch {
             let (reputation, now_ms) = (&node.scripts.reputation, self.means.now_ms);
             let prospect =
                 Prospect { spec, args, names: &names, keyspace, reputation, now_ms, is_followed, reach };
-            let time = prospect.time(&self.means.source);
-            let asked = self.scratch_asked_by((command, id)).or((time >= LENGTHY).then_some(0));
-            let lengthy = asked.map(|_| command);
-            let need = match self.room_made_for((command, id)).is_some() {
-                true => None,
-                false => Need::of(node, (command, id), &prospect, primary, visit.known, asked),
-            };
-            if lengthy.is_some() || need.is_some() {
-                self.wanted.get_or_insert(Wanted { partition: id, lengthy, need });
+            if self.stands_in_line(node, visit, &prospect, primary) {
                 return false;
             }
-            self.effort += time;
         }
         let parking = self.parking.take();
         if park::was_served(parking.as_ref(), primary, &partition.keyspace) {
@@ -225,7 +221,7 @@ impl Batch {
             return true;
         }
         self.effects.begin(is_followed, node.clients.tracker.is_wanted());
-        self.effects.set_read_only(is_read_only);
+        self.effects.set_read_only(access == Access::ReadOnly);
         (self.effects.are_lengthy, self.effects.reach) = (may_take_long, reach);
         self.means.looks.prepare(spec, caller.marks_access);
         let out = match into {
@@ -288,6 +284,45 @@ impl Batch {
         if !has_effects && !is_command_write {
             guard.spare_the_count();
         }
+        true
+    }
+
+    /// What a command may do now; `None` if it has to wait.
+    #[inline]
+    fn access(&self, primary: &Primary, keyspace: &Keyspace, is_write: bool) -> Option<Access> {
+        if primary.admits(true) == Admission::Ready {
+            return Some(Access::Any);
+        }
+        // While a copy is away nothing may change: what has expired stays hidden only where all remove it, so whoever may
+        // meet it waits.
+        let is_due = keyspace.next_deadline().is_some_and(|due| self.means.now_ms > due);
+        (!is_write && !is_due && primary.admits(false) == Admission::Ready).then_some(Access::ReadOnly)
+    }
+
+    /// Does it need another thread, or room that is made first? Then the batch wants that; else its time counts as effort.
+    #[inline]
+    fn stands_in_line(
+        &mut self,
+        node: &Node,
+        visit: &Visit<'_>,
+        prospect: &Prospect<'_>,
+        primary: &Primary,
+    ) -> bool {
+        let (which, time) = ((visit.command, visit.id), prospect.time(&self.means.source));
+        let asked = self.scratch_asked_by(which).or((time >= LENGTHY).then_some(0));
+        let need = match self.room_made_for(which) {
+            Some(_) => None,
+            None => Need::of(node, which, prospect, primary, visit.known, asked),
+        };
+        if asked.is_none() && need.is_none() {
+            self.effort += time;
+            return false;
+        }
+        self.wanted.get_or_insert(Wanted {
+            partition: visit.id,
+            lengthy: asked.map(|_| visit.command),
+            need,
+        });
         true
     }
 

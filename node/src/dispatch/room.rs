@@ -127,12 +127,12 @@ fn demand(prospect: &Prospect<'_>, known: usize, likely: usize) -> Option<Demand
     let result = prospect.result_bytes();
     let known = known + if result == 0 { likely } else { 0 };
     (known + result >= ASKING_BYTES_MIN).then(|| {
-        let Prospect { spec, args, .. } = prospect;
-        let is_one_value = kept_places(spec.id).is_some_and(|(first, step)| {
-            args.iter().skip(first).step_by(step).any(|value| Source::shares(value.len(), args.bytes()))
+        let (args, bytes) = (prospect.args, prospect.args.bytes());
+        let is_one_value = kept_places(prospect.spec.id).is_some_and(|(first, step)| {
+            args.iter().skip(first).step_by(step).any(|value| Source::shares(value.len(), bytes))
         });
         let copied =
-            if is_one_value { 0 } else { args.bytes() } + if prospect.is_result_kept() { 0 } else { result };
+            if is_one_value { 0 } else { bytes } + if prospect.is_result_kept() { 0 } else { result };
         Demand { stored: known + result, scratch: STORED_TIMES * copied }
     })
 }

@@ -4,7 +4,7 @@
 //! Not here: sockets; a connection keeps its entry up to date and asks it whether it has been killed.
 //! Next: `command::client` parses and answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,7 +28,7 @@ pub const TOO_MANY: &str = "ERR max number of clients reached";
 #[derive(Clone, Default, Debug)]
 pub struct Filter {
     /// Any of these.
-    pub ids: Option<Vec<u64>>,
+    pub ids: Option<BTreeSet<u64>>,
     /// Of this kind.
     pub kind: Option<ClientType>,
     /// From this address, as it is shown.
@@ -301,7 +301,7 @@ mod tests {
         let ids = |filter: Filter| registry.select(&filter).iter().map(|it| it.id).collect::<Vec<_>>();
         assert_eq!(ids(Filter::default()), [1, 2, 3]);
         assert_eq!(ids(Filter { kind: Some(ClientType::PubSub), ..Filter::default() }), [2]);
-        assert_eq!(ids(Filter { ids: Some(vec![3, 1, 9]), except: Some(1), ..Filter::default() }), [3]);
+        assert_eq!(ids(Filter { ids: Some([3, 1, 9].into()), except: Some(1), ..Filter::default() }), [3]);
         assert_eq!(ids(Filter { address: Some("127.0.0.1:3".to_owned()), ..Filter::default() }), [3]);
     }
 

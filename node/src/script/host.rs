@@ -136,7 +136,7 @@ pub struct Terms {
 }
 
 impl Host for Commands<'_, '_> {
-    fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> Result<(), &'static str> {
+    fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
         let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
         let (own, Want { held, goes_on, .. }) =
             (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(0));
@@ -147,14 +147,14 @@ impl Host for Commands<'_, '_> {
             more: more.max(copy),
             goes_on: goes_on || self.terms.allows_full,
         };
-        self.watch.excuse(leeway.grant(want).map_err(|_| NO_ROOM)?);
+        self.watch.excuse(leeway.grant(want).map_err(|_| self.watch.stop(lua, NO_ROOM.to_owned()))?);
         Ok(())
     }
 
     fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
         let (watch, bytes) = (self.watch, bytes_of(words));
         let is_resp3 = watch.is_resp3();
-        self.stop_unless_room(lua, 0, bytes)?;
+        self.room_for(lua, 0, bytes)?;
         let (mut short, ranges) = match arguments(words, bytes) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
@@ -174,7 +174,7 @@ impl Host for Commands<'_, '_> {
         let size = out.len();
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
         if size >= HELD_BYTES_MIN {
-            self.stop_unless_room(lua, size, size)?;
+            self.room_for(lua, size, size)?;
         }
         Ok(match ReplyDecoder::new().decode(&mut out) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
@@ -206,10 +206,6 @@ impl<'c, 'a> Commands<'c, 'a> {
             published: 0,
             grown: 0,
         })
-    }
-
-    fn stop_unless_room(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
-        self.room_for(lua, outside, more).map_err(|text| self.watch.stop(lua, text.to_owned()))
     }
 
     fn run(

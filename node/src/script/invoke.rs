@@ -3,6 +3,7 @@
 //! For: functions that an interpreter keeps, while what they work on is there for one script only.
 //! Not here: what a command may do, and does (`host`).
 
+use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
 use scoped_tls_hkt::scoped_thread_local;
 
@@ -20,8 +21,8 @@ pub trait Host {
     /// Returns when there is room for what the script holds, also `outside` its interpreter, and for `more`; both are bytes.
     ///
     /// # Errors
-    /// With the text of the error reply, when it has to stop.
-    fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> Result<(), &'static str>;
+    /// When there is none: the script is stopped.
+    fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()>;
 }
 
 scoped_thread_local! {
@@ -38,8 +39,17 @@ pub fn with_host<R>(host: &mut dyn Host, run: impl FnOnce() -> R) -> R {
 ///
 /// # Errors
 /// The same.
-pub fn room_for(lua: &Lua, outside: usize, more: usize) -> Result<(), &'static str> {
+pub fn room_for(lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
     if HOST.is_set() { HOST.with(|host| host.room_for(lua, outside, more)) } else { Ok(()) }
+}
+
+/// The same for a text that the host is making, and will copy into the interpreter.
+///
+/// # Errors
+/// The same.
+#[inline]
+pub fn room_for_text(lua: &Lua, text: &[u8]) -> mlua::Result<()> {
+    if text.len() < HELD_BYTES_MIN { Ok(()) } else { room_for(lua, text.len(), text.len()) }
 }
 
 /// `redis.call`: the reply of a command as a value; an error ends the script, or is caught.

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 
 use super::format::general;
+use super::invoke::room_for_text;
 use super::raise;
 use super::watch::Watch;
 
@@ -117,7 +118,7 @@ impl Encoder<'_> {
         if self.values.is_multiple_of(VALUES) {
             self.watch.look(self.lua)?;
         }
-        self.watch.room_for_text(self.lua, &self.out)?;
+        room_for_text(self.lua, &self.out)?;
         if self.out.len() > TEXT_BYTES_MAX {
             return Err(raise::at(self.lua, "Cannot serialise: the text is too long"));
         }

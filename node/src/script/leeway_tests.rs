@@ -17,7 +17,8 @@ fn eval(bench: &mut Bench, source: &str) -> String {
     String::from_utf8_lossy(&bench.run(&[b"eval", source.as_bytes(), b"1", b"k"])).replace("\r\n", "|")
 }
 
-const GROWING: [&str; 6] = [
+const GROWING: [&str; 7] = [
+    "local s = 'v' for i = 1, 23 do s = s .. s end s = nil collectgarbage()",
     "local s = string.rep('v', 1e3):gsub('v', string.rep('v', 2e3))",
     "local t, s = {}, string.rep('v', 1e4) for i = 1, 200 do t[i] = s end cjson.encode(t)",
     "local t, s = {}, string.rep('v', 1e4) for i = 1, 200 do t[i] = s end cmsgpack.pack(t)",
@@ -61,4 +62,20 @@ fn what_it_has_stored_counts_and_so_does_what_it_has_replaced() {
         let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
         assert!((12 * MB..15 * MB).contains(&asked), "{key}: {asked}");
     }
+}
+
+#[test]
+fn garbage_of_long_strings_does_not_add_up() {
+    let mut bench = tight();
+    let source = "local s, part = '', string.rep('v', 1e3) for i = 1, 200 do s = s .. part end return #s";
+    assert_eq!(eval(&mut bench, source), ":200000|");
+}
+
+#[test]
+fn one_that_doubles_a_string_is_stopped_a_step_behind_its_room() {
+    let mut bench = tight();
+    let before = bench.keyspace.memory_bytes();
+    assert!(eval(&mut bench, "local s = 'v' while true do s = s .. s end").starts_with("-OOM the script"));
+    let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
+    assert!(asked < 8 * MB, "{asked}");
 }

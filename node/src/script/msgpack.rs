@@ -7,6 +7,7 @@ use std::rc::Rc;
 use bytes::{Buf, BufMut};
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
+use super::invoke::room_for_text;
 use super::raise;
 use super::watch::Watch;
 
@@ -70,7 +71,7 @@ impl Packer<'_> {
         if self.values.is_multiple_of(VALUES) {
             self.watch.look(self.lua)?;
         }
-        self.watch.room_for_text(self.lua, &self.out)?;
+        room_for_text(self.lua, &self.out)?;
         let out = &mut self.out;
         if out.len() > PACKED_BYTES_MAX {
             return Ok(());

@@ -32,6 +32,8 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
     };
     host.raw_set("set_guard", lua.create_function(set_guard)?)?;
     host.raw_set("look", lua.create_function(move |lua, ()| watched.look(lua))?)?;
+    let watched = Rc::clone(watch);
+    host.raw_set("goes_on", lua.create_function(move |lua, ()| Ok(watched.goes_on(lua)))?)?;
     let lower = |lua: &Lua, text: LuaString| lua.create_string(text.as_bytes().to_ascii_lowercase());
     host.raw_set("lower", lua.create_function(lower)?)?;
     let is_name = |_: &Lua, text: LuaString| Ok(library::is_name(&text.as_bytes()));

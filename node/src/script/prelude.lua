@@ -28,6 +28,26 @@ local function protect(real)
   return shown
 end
 
+-- Garbage --------------------------------------------------------------------------------------------------------
+
+-- The collector does all of its work whenever memory has doubled. Step by step it goes by the number of allocations, not
+-- by their size, and leaves a hundred copies of a long string that is appended to.
+collectgarbage("setstepmul", 0)
+
+-- The host is told of that moment by the end of something that nobody holds: between two looks at the clock a script can
+-- double a string until memory ends.
+local newproxy, getmetatable = newproxy, getmetatable
+local next_garbage = setmetatable({}, { __mode = "v" })
+
+local function tell_of_next_collection()
+  local garbage = newproxy(true)
+  getmetatable(garbage).__gc = function()
+    tell_of_next_collection()
+    host.goes_on()
+  end
+  next_garbage[1] = garbage
+end
+
 -- Commands -------------------------------------------------------------------------------------------------------
 
 -- What raises errors is the host's own: a script that ends with `return redis.call(…)` is still on the stack then, and its
@@ -113,8 +133,11 @@ function base.pcall(...)
   return caught(pcall(...))
 end
 
+-- Lua runs the handler of the error that stops a script without looking at the clock: it could run for ever.
 function base.xpcall(call, handler)
-  return xpcall(call, function(problem) return handler(problem_of(problem)) end)
+  return xpcall(call, function(problem)
+    if host.goes_on() then return handler(problem_of(problem)) end
+  end)
 end
 
 function base.rawset(table, key, value)
@@ -494,22 +517,28 @@ local function outcome(problem)
   return { err = "ERR " .. tostring(problem), line = line }
 end
 
+-- The last script may have ended anywhere, also where Lua had no stack left to tell of a collection.
+local function begin()
+  running, thrown = 0, nil
+  if not next_garbage[1] then tell_of_next_collection() end
+end
+
 -- Runs a compiled script: whether it came to its end, and its value or what stopped it.
 local function run(script, keys, words)
-  running, thrown = 0, nil
+  begin()
   base.KEYS, base.ARGV = keys, words
   return xpcall(script, outcome)
 end
 
 -- Calls a function of a library, in the same way.
 local function call(callback, keys, words)
-  running, thrown = 0, nil
+  begin()
   return xpcall(function() return callback(keys, words) end, outcome)
 end
 
 -- Runs the chunk of a library: whether it came to its end, and what it has registered or what stopped it.
 local function load_library(chunk)
-  running, thrown = 0, nil
+  begin()
   registered = { list = {}, names = {} }
   room_meta.__index = loading
   local ok, problem = xpcall(chunk, outcome)

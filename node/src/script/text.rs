@@ -11,6 +11,7 @@ use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 
 use super::convert::cut;
 use super::format::general;
+use super::invoke::{room_for, room_for_text};
 use super::pattern::{Capture, Length, Matcher, Problem};
 use super::raise;
 use super::vm::MEMORY_MAX;
@@ -70,8 +71,7 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>, guard: &Rc<Guard>) -> mlua::Resul
     let (watched, guard) = (Rc::clone(watch), Rc::clone(guard));
     let gsub = move |lua: &Lua, words: MultiValue| gsub(lua, &watched, &guard, &words);
     table.raw_set("gsub", lua.create_function(gsub)?)?;
-    let watched = Rc::clone(watch);
-    table.raw_set("rep", lua.create_function(move |lua, words: MultiValue| rep(lua, &watched, &words))?)?;
+    table.raw_set("rep", lua.create_function(|lua, words: MultiValue| rep(lua, &words))?)?;
     Ok(table)
 }
 
@@ -298,7 +298,7 @@ fn gsub(lua: &Lua, watch: &Watch, guard: &Guard, words: &MultiValue) -> mlua::Re
         if out.len() > MEMORY_MAX {
             return Err(raise::no_memory());
         }
-        watch.room_for_text(lua, &out)?;
+        room_for_text(lua, &out)?;
         if is_anchored {
             break;
         }
@@ -354,7 +354,7 @@ fn expand<G: FnMut() -> bool>(
 }
 
 /// `string.rep(text, count)`
-fn rep(lua: &Lua, watch: &Watch, words: &MultiValue) -> mlua::Result<LuaString> {
+fn rep(lua: &Lua, words: &MultiValue) -> mlua::Result<LuaString> {
     let text = text_of(lua, words, 1)?;
     let text = text.as_bytes();
     // As C cuts it.
@@ -363,7 +363,7 @@ fn rep(lua: &Lua, watch: &Watch, words: &MultiValue) -> mlua::Result<LuaString> 
         return Err(raise::no_memory());
     }
     // It is made here, and copied into the interpreter.
-    watch.room_for(lua, 0, 2 * text.len() * count)?;
+    room_for(lua, 0, 2 * text.len() * count)?;
     lua.create_string(text.repeat(count))
 }
 

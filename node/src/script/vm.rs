@@ -289,7 +289,7 @@ impl Vm {
             other => format!("ERR Error compiling function: {other}"),
         })?;
         self.watch.begin(&self.lua, scripts, Running::Load, LOAD_LIMIT);
-        let outcome = self.functions.load.call::<(bool, Value)>(chunk);
+        let outcome = self.watch.over(|| self.functions.load.call::<(bool, Value)>(chunk));
         let text = match outcome {
             Ok((true, Value::Table(list))) => {
                 return self.registered(&list).map_err(|error| format!("ERR {}", raise::read(&error).0));
@@ -345,7 +345,7 @@ impl Vm {
     ) -> mlua::Result<(bool, Value)> {
         let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
         let (keys, arguments) = make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?)))?;
-        invoke::with_host(&mut commands, || by.call((which, keys, arguments)))
+        invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))
     }
 
     /// Writes the value as the reply; else the text for what stopped the script, with its name and the place in it.

@@ -376,6 +376,8 @@ fn no_single_call_outlasts_the_limit() {
         "local t = {} for i = 1, 60 do t = {t, t} end return cjson.encode(t)",
         "local t = {} for i = 1, 60 do t = {t, t} end return t",
         "while true do collectgarbage() end",
+        "return xpcall(function() while true do end end, function() while true do end end)",
+        "return xpcall(error, function() while true do end end)",
         "local s = ('x'):rep(100000) return #string.gsub(s:rep(10), '.', s)",
         "local a, b = ('x'):rep(2e7) .. 'a', ('x'):rep(2e7) .. 'b' while true do local c = a < b end",
     ] {
@@ -385,6 +387,19 @@ fn no_single_call_outlasts_the_limit() {
         assert!(began.elapsed() < Duration::from_secs(20), "{endless} {:?}", began.elapsed());
     }
     assert_eq!(room.run("return string.rep('', 2000000000)"), "$0||");
+}
+
+#[test]
+fn nor_does_a_loop_of_any_length_that_collects_garbage_in_each_round() {
+    let mut room = Room::new();
+    room.scripts.set_time_limit(Duration::from_millis(5));
+    for padding in 0..40 {
+        let source = format!(
+            "local s, n = ('x'):rep(1e6) while true do local t = s .. s {} end",
+            "n = 1 ".repeat(padding)
+        );
+        assert!(room.run(&source).starts_with("-ERR Script killed"), "{padding}");
+    }
 }
 
 /// Of C functions of Lua 5.1, each of which would end the process or run for minutes.

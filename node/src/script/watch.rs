@@ -1,7 +1,7 @@
 //! What a running script is told and asked: how long it may go on, for whom it runs, its random numbers.
 //!
 //! Time and memory are looked at after every so many instructions, fewer when there are large values, of which one instruction may
-//! compare or copy tens of MB. An error that the script catches does not save it: from then on the next instruction fails
+//! compare or copy tens of MB, and whenever memory has doubled. An error that the script catches does not save it: from then on the next instruction fails
 //! too, whatever it is. Functions of the host that may take long look at the clock themselves ([`Watch::look`]).
 
 use std::cell::{Cell, RefCell};
@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use korum_protocol::acl::User;
-use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{HookTriggers, Lua, VmState};
 
 use super::cache::{Kind, Scripts};
@@ -51,6 +50,8 @@ impl Running {
 #[derive(Default)]
 pub struct Watch {
     running: Cell<Running>,
+    /// Its instructions are being executed.
+    is_under_way: Cell<bool>,
     began: Cell<Tick>,
     until: Cell<Tick>,
     /// On a thread that gives way to others: up to what processor time, and moment, it may go on all the same.
@@ -169,26 +170,23 @@ impl Watch {
                 ),
             }
         } else {
-            return self.room_for(lua, 0, 0);
+            return invoke::room_for(lua, 0, 0);
         };
         Err(self.stop(lua, text))
     }
 
-    /// Returns when the script, for which the host holds so many bytes `outside` the interpreter, may take `more`.
-    ///
-    /// # Errors
-    /// As [`Self::look`].
-    pub fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
-        invoke::room_for(lua, outside, more).map_err(|text| self.stop(lua, text.to_owned()))
+    /// Executes what has begun.
+    pub fn over<R>(&self, execute: impl FnOnce() -> R) -> R {
+        self.is_under_way.set(true);
+        let outcome = execute();
+        self.is_under_way.set(false);
+        outcome
     }
 
-    /// The same for a text that the host is making, and will copy into the interpreter.
-    ///
-    /// # Errors
-    /// As [`Self::look`].
-    #[inline]
-    pub fn room_for_text(&self, lua: &Lua, text: &[u8]) -> mlua::Result<()> {
-        if text.len() < HELD_BYTES_MIN { Ok(()) } else { self.room_for(lua, text.len(), text.len()) }
+    /// As [`Self::look`], where no error may be raised: in a handler of errors, and behind a collection of garbage, during
+    /// which Lua skips a look that falls due. A script that may not go on gets the error by its next instruction.
+    pub fn goes_on(&self, lua: &Lua) -> bool {
+        !self.is_under_way.get() || self.look(lua).is_ok()
     }
 
     /// Stops the script, whose reply is an error with this text. Gives the error that ends it.

@@ -3,6 +3,8 @@
 //! For: the verdict of a user's rules on a command and its arguments, and the words for a denial.
 //! Not here: who asks; commands that nobody may run.
 
+use smallvec::SmallVec;
+
 use super::patterns::Access;
 use super::rules::Rules;
 use super::selector::Selector;
@@ -112,11 +114,10 @@ fn keys(spec: &CommandSpec, args: &Args<'_>) -> Vec<(usize, Access)> {
     let known = keys_with_flags(spec, args).unwrap_or_default();
     let known = known.into_iter().filter(|(_, flags)| !flags.contains(KeyFlags::NOT_KEY));
     let mut keys: Vec<_> = known.map(|(at, flags)| (at, Access::of(flags))).collect();
-    for at in key_positions(spec, args).into_iter().flatten() {
-        if !keys.iter().any(|(known, _)| *known == at) {
-            keys.push((at, Access::FULL));
-        }
-    }
+    let mut named: SmallVec<[usize; 8]> = keys.iter().map(|(at, _)| *at).collect();
+    named.sort_unstable();
+    let routed = key_positions(spec, args).into_iter().flatten();
+    keys.extend(routed.filter(|at| named.binary_search(at).is_err()).map(|at| (at, Access::FULL)));
     keys.retain(|(at, _)| *at < args.len());
     keys
 }

@@ -8,11 +8,15 @@
 //! 111ooooo llllllll oooooooo   copy l + 9 bytes
 //! ```
 
-/// The content of `input`, if it has exactly `length` bytes. Allocates no more than the input can fill:
-/// three bytes of it make at most 264.
+/// Can so many bytes come of `input`? Three of its own make at most 264.
+pub(super) fn may_hold(input: &[u8], length: usize) -> bool {
+    length <= input.len().saturating_mul(100)
+}
+
+/// The content of `input`, if it has exactly `length` bytes. Allocates no more than the input can fill.
 #[must_use]
 pub fn decompress(mut input: &[u8], length: usize) -> Option<Vec<u8>> {
-    if length > input.len().checked_mul(100)? {
+    if !may_hold(input, length) {
         return None;
     }
     let mut out = Vec::with_capacity(length);

@@ -9,6 +9,7 @@
 
 use super::form::{Form, is_known};
 use super::string::take;
+use super::walk::{Size, Walk};
 use super::{RdbError, crc64};
 
 /// Bytes behind the value.
@@ -43,4 +44,14 @@ pub fn value(payload: &[u8]) -> Result<(Form, &[u8]), RdbError> {
     let (mut body, version) = checked(payload)?;
     let code = take(&mut body, 1)?[0];
     Ok((Form::of(code, version).ok_or(RdbError::Content)?, body))
+}
+
+/// How much a payload says that it holds, without a look at its checksum or into any string; `None` if it is no value.
+#[must_use]
+pub fn size(payload: &[u8]) -> Option<Size> {
+    let (body, footer) = payload.split_last_chunk::<FOOTER_BYTES>()?;
+    let (&code, body) = body.split_first()?;
+    let mut walk = Walk::new(Form::of(code, u16::from_le_bytes([footer[0], footer[1]]))?.parts());
+    walk.pass(body).ok()?;
+    Some(walk.size())
 }

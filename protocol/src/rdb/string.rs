@@ -142,6 +142,14 @@ pub fn text_bytes(input: &[u8]) -> Result<Option<usize>, RdbError> {
     }))
 }
 
+/// About how many bytes a whole string has when it is read.
+pub(super) fn unpacked_bytes(mut string: &[u8]) -> usize {
+    let packed = string.len();
+    let Ok(Length::Encoded(3)) = read_either(&mut string) else { return packed };
+    let claimed = read_length(&mut string).and_then(|_| read_length(&mut string));
+    claimed.ok().filter(|&bytes| lzf::may_hold(string, bytes)).unwrap_or(packed)
+}
+
 /// Takes `len` bytes.
 ///
 /// # Errors

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::RdbError;
 use super::form::Part;
-use super::string::{length, text_bytes};
+use super::string::{length, text_bytes, unpacked_bytes};
 
 /// Parts that are gone through, and how often they follow once more.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +27,16 @@ pub struct Walk {
     rounds: SmallVec<[Round; 4]>,
     /// Bytes that were gone through beyond the last whole step.
     ahead: usize,
+    size: Size,
+}
+
+/// The strings among some parts.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct Size {
+    /// How many.
+    pub strings: usize,
+    /// Their bytes when none is compressed.
+    pub bytes: usize,
 }
 
 /// What stands next.
@@ -46,7 +56,7 @@ impl Walk {
     #[must_use]
     pub fn new(parts: &'static [Part]) -> Self {
         let rounds = SmallVec::from_iter([Round { parts, at: 0, more: 0 }]);
-        let mut walk = Self { rounds, ahead: 0 };
+        let mut walk = Self { rounds, ahead: 0, size: Size::default() };
         walk.close();
         walk
     }
@@ -61,6 +71,12 @@ impl Walk {
     #[must_use]
     pub fn ahead(&self) -> usize {
         self.ahead
+    }
+
+    /// Of all that was gone through.
+    #[must_use]
+    pub fn size(&self) -> Size {
+        self.size
     }
 
     /// Passes what is whole at the beginning of `input`, and tells how many bytes that are. The next input has to begin
@@ -82,6 +98,10 @@ impl Walk {
                 Next::Pass(len) => (len, None),
                 Next::Open(len, count, parts) => (len, count.checked_sub(1).map(|more| (more, parts))),
             };
+            if matches!(round.parts[round.at], Part::Text) {
+                self.size.strings += 1;
+                self.size.bytes = self.size.bytes.saturating_add(unpacked_bytes(&rest[..len]));
+            }
             self.ahead += len;
             round.at += 1;
             if let Some((more, parts)) = inner {

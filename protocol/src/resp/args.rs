@@ -42,7 +42,7 @@ impl<'a> Args<'a> {
         self.ranges.iter().map(|range| &self.buffer[range.clone()])
     }
 
-    /// Bytes of all arguments.
+    /// Bytes of all arguments, which are added up for that: there may be a million.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.ranges.iter().map(ExactSizeIterator::len).sum()

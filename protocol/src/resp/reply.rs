@@ -55,7 +55,8 @@ impl<'a> ReplyWriter<'a> {
     /// The present end of what was written.
     #[must_use]
     pub fn mark(&self) -> Mark {
-        Mark { bytes: self.out.len(), strings: self.held.as_ref().map_or(0, |held| held.count()) }
+        let bytes = self.out.len();
+        self.held.as_ref().map_or(Mark::behind(bytes), |held| held.mark(bytes))
     }
 
     /// Bytes written after a mark.

@@ -16,6 +16,8 @@ from resp import Connection, Disconnected, ReplyError
 
 SET_SCRIPT = "return redis.call('SET', KEYS[1], ARGV[1])"
 MAKING_SCRIPT = "return redis.call('SET', KEYS[1], string.rep('v', ARGV[1]))"
+APPENDING_SCRIPT = ("local s, part = '', string.rep('v', ARGV[1] / 16) for i = 1, 16 do s = s .. part end "
+                    "return redis.call('SET', KEYS[1], s)")
 
 
 def parts(value, count):
@@ -41,6 +43,7 @@ MANNERS = {
     "multi": lambda key, value: [("MULTI",), ("SET", key, value), ("EXEC",)],
     "script": lambda key, value: [("EVAL", SET_SCRIPT, 1, key, value)],
     "members": lambda key, value: [("SADD", key, *parts(value, len(value) // 100))],
+    "keyed": lambda key, value: [("RPUSH", key.ljust(200, "k"), *[1] * (len(value) // 200))],
     "queue": lambda key, value: [("MULTI",), *(("RPUSH", key, part) for part in parts(value, 2000)), ("EXEC",)],
     "slices": lambda key, value: [("MSET", *(word for at, part in enumerate(parts(value, 2000)) for word in (f"{key}:{at}", part)))],
     "offset": lambda key, value: [("SETRANGE", key, len(value), "v")],
@@ -48,7 +51,10 @@ MANNERS = {
     "bitop": lambda key, value: [("SET", f"{{{key}}}", value), ("BITOP", "NOT", f"{{{key}}}2", f"{{{key}}}")],
     "union": lambda key, value: [*(("SADD", f"{{{key}}}", part) for part in parts(value, 2000)), ("SUNIONSTORE", f"{{{key}}}2", f"{{{key}}}")],
     "common": lambda key, value: [*(("SADD", f"{{{key}}}", part) for part in parts(value, 2000)), ("SINTERSTORE", f"{{{key}}}2", f"{{{key}}}")],
+    "sort": lambda key, value: [("SET", f"{{{key}}}1", value[:len(value) // 2000]), ("RPUSH", f"{{{key}}}", *[1] * 2000),
+                                ("SORT", f"{{{key}}}", "GET", f"{{{key}}}*", "STORE", f"{{{key}}}2")],
     "lua": lambda key, value: [("EVAL", MAKING_SCRIPT, 1, key, len(value))],
+    "dots": lambda key, value: [("EVAL", APPENDING_SCRIPT, 1, key, len(value))],
 }
 
 

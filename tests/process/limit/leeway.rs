@@ -53,6 +53,33 @@ fn so_it_is_in_a_transaction_and_for_many_short_writes() {
 }
 
 #[test]
+fn room_is_made_for_a_string_that_a_script_appends_to_or_doubles() {
+    let _alone = alone();
+    for (step, bytes) in [("s .. part", 10_000_000), ("s .. s", 16_000_000)] {
+        let cluster = Cluster::start(1);
+        let mut client = limit(&cluster, 0, "allkeys-lru");
+        fill_with_long_values(&mut client);
+        let source = format!(
+            "local part = string.rep('v', 5e5) local s = part while #s < 1e7 do s = {step} end \
+             return redis.call('APPEND', KEYS[1], s)"
+        );
+        assert_eq!(eval(&mut client, &source, "made").integer(), Some(bytes));
+        assert_within_the_tenth(&cluster, 0);
+    }
+}
+
+#[test]
+fn room_is_made_for_a_long_key_that_copies_are_told_with_each_item() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2"]);
+    let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "allkeys-lru"));
+    fill_with_long_values(&mut client);
+    let pushed = run(&mut client, &format!("RPUSH V{}", " 1".repeat(10_000)), 2000);
+    assert_eq!(pushed.integer(), Some(10_000), "{pushed:?}");
+    (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+}
+
+#[test]
 fn a_script_that_asks_for_over_half_of_the_data_is_refused_before_keys_go_or_not_at_all() {
     let _alone = alone();
     let cluster = Cluster::start(1);
@@ -90,6 +117,21 @@ fn room_is_made_for_an_intersection() {
         assert!(run(&mut client, &format!("SET {number} V EX 900"), 1 << 20).is_ok());
     }
     assert_eq!(run(&mut client, "SINTERSTORE {t}2 {t}1 {t}1", 0).integer(), Some(1000));
+    assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn room_is_made_for_values_that_a_sort_fetches_again_and_again() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "volatile-lru");
+    assert!(run(&mut client, "SET {t}1 V", 40_000).is_ok());
+    assert_eq!(run(&mut client, &format!("RPUSH {{t}}list{}", " 1".repeat(1000)), 0).integer(), Some(1000));
+    for number in 0..280 {
+        assert!(run(&mut client, &format!("SET {number} V EX 900"), 1 << 20).is_ok());
+    }
+    let stored = run(&mut client, "SORT {t}list BY {t}* ALPHA GET {t}* STORE {t}all", 0);
+    assert_eq!(stored.integer(), Some(1000));
     assert_within_the_tenth(&cluster, 0);
 }
 

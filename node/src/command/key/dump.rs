@@ -1,7 +1,11 @@
 //! Carrying values to and from other servers.
 
+use korum_protocol::rdb::form::Form;
+use korum_protocol::rdb::payload;
+
 use super::rdb;
 use crate::command::args::{integer, is};
+use crate::command::lengthy::MEMBER_BYTES;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::garbage::LARGE_VALUE_BYTES;
 use crate::store::keyspace::seconds;
@@ -74,6 +78,16 @@ impl Options {
     }
 }
 
+/// Returns when there is room for what a payload holds: compressed, that is up to 88 times its length.
+fn room_for_payload(call: &Call<'_>, payload: &[u8]) -> Result<(), Stop> {
+    let Some(size) = call.leeway.and_then(|_| payload::size(payload)) else { return Ok(()) };
+    if payload[0] == Form::String.code() {
+        call.room_for(size.bytes)
+    } else {
+        call.room_for_whole(size.bytes + size.strings * MEMBER_BYTES)
+    }
+}
+
 /// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`
 ///
 /// The frequency is accepted and not kept, while no eviction policy counts accesses.
@@ -85,6 +99,7 @@ pub fn restore(call: &mut Call<'_>) {
             return Err("BUSYKEY Target key name already exists.".into());
         }
         let ttl = u64::try_from(integer(call.arg(2))?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
+        room_for_payload(call, call.arg(3))?;
         let value = rdb::restore(call.arg(3)).map_err(|error| error.to_string())?;
         let deadline = match ttl {
             0 => None,

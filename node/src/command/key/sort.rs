@@ -3,6 +3,7 @@
 //! For: `SORT` and `SORT_RO`.
 //! Not here: collections. Keys that patterns form are in the slot of the key that is sorted, else they are refused.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use korum_protocol::limits::BULK_BYTES_MAX;
@@ -16,6 +17,9 @@ use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE};
 use crate::store::{Classes, Collection, List, ListChange, Value, ValueRef};
 
 type Bytes = Box<[u8]>;
+
+/// The pattern that means the item itself.
+const ITSELF: &[u8] = b"#";
 
 /// What is asked for.
 #[derive(Default)]
@@ -54,7 +58,7 @@ impl<'a> Options<'a> {
                     index += 1;
                 }
                 (Some(pattern), _) if is(word, "get") => {
-                    if pattern != b"#" {
+                    if pattern != ITSELF {
                         check_slot(pattern, args, "GET")?;
                     }
                     options.get.push(pattern);
@@ -64,7 +68,15 @@ impl<'a> Options<'a> {
             }
             index += 1;
         }
+        if options.get.is_empty() {
+            options.get.push(ITSELF);
+        }
         Ok(options)
+    }
+
+    /// Each pattern of `GET` with each of these items, as they stand in the result.
+    fn wanted<'f>(&'f self, found: &'f [Bytes]) -> impl Iterator<Item = (&'f [u8], &'f [u8])> {
+        found.iter().flat_map(|item| self.get.iter().map(|pattern| (*pattern, &item[..])))
     }
 
     /// Items stay in their order: there is nothing to sort by.
@@ -99,20 +111,33 @@ fn formed<'p>(pattern: &'p [u8], item: &[u8]) -> Option<(Vec<u8>, Option<&'p [u8
     Some(([before, item, behind].concat(), field))
 }
 
-/// What a pattern gives for an item.
-fn looked_up(call: &mut Call<'_>, pattern: &[u8], item: &[u8]) -> Option<Bytes> {
-    if pattern == b"#" {
+/// A string, or this field of a hash.
+fn part<'v>(value: ValueRef<'v>, field: Option<&[u8]>) -> Option<Cow<'v, [u8]>> {
+    match (value, field) {
+        (ValueRef::String(string), None) => Some(string.bytes()),
+        (ValueRef::Hash(hash), Some(field)) => hash.get(field).map(Cow::Borrowed),
+        _ => None,
+    }
+}
+
+/// What a pattern gives for an item. That is a read of its key, which ends if it has expired.
+fn looked_up<'c>(call: &'c mut Call<'_>, pattern: &[u8], item: &'c [u8]) -> Option<Cow<'c, [u8]>> {
+    if pattern == ITSELF {
         return Some(item.into());
     }
     let (key, field) = formed(pattern, item)?;
     let key = call.stored(&key);
     let place = call.keyspace.place(&key);
-    let entry = call.looks.read(call.keyspace, place, call.now_ms, call.effects)?;
-    match (entry.value(), field) {
-        (ValueRef::String(string), None) => Some(string.bytes().into()),
-        (ValueRef::Hash(hash), Some(field)) => hash.get(field).map(Box::from),
-        _ => None,
+    part(call.looks.read(call.keyspace, place, call.now_ms, call.effects)?.value(), field)
+}
+
+/// The same without changing anything, so that many can be had at once.
+fn seen<'c>(call: &'c Call<'_>, pattern: &[u8], item: &'c [u8]) -> Option<Cow<'c, [u8]>> {
+    if pattern == ITSELF {
+        return Some(item.into());
     }
+    let (key, field) = formed(pattern, item)?;
+    part(call.keyspace.peek(&call.stored(&key), call.now_ms)?.value(), field)
 }
 
 /// The items of a collection that can be sorted, and whether it keeps them in no order that is told.
@@ -127,35 +152,34 @@ fn items(value: ValueRef<'_>) -> Result<(Vec<Bytes>, bool), Stop> {
     })
 }
 
-/// What an item is sorted by.
-#[derive(Clone, PartialEq, Debug)]
-enum Weight {
-    Number(f64),
-    Text(Option<Bytes>),
-}
-
-fn weight(call: &mut Call<'_>, options: &Options<'_>, item: &[u8]) -> Result<Weight, Stop> {
-    let text = match options.by {
-        Some(pattern) => looked_up(call, pattern, item),
-        None => Some(item.into()),
-    };
-    if options.alpha {
-        return Ok(Weight::Text(text));
-    }
-    // As `strtod` reads it: nothing is zero, and blanks may stand before it.
+/// A weight as `strtod` reads it: nothing is zero, and blanks may stand before it.
+fn number(text: Option<Cow<'_, [u8]>>) -> Result<f64, Stop> {
     let number =
         text.filter(|text| !text.is_empty()).map_or(Some(0.0), |text| float(text.trim_ascii_start()));
-    Ok(Weight::Number(number.ok_or("ERR One or more scores can't be converted into double")?))
+    Ok(number.ok_or("ERR One or more scores can't be converted into double")?)
 }
 
-fn order((one, first): &(Bytes, Weight), (other, second): &(Bytes, Weight)) -> Ordering {
-    match (first, second) {
-        (Weight::Number(first), Weight::Number(second)) => {
-            first.partial_cmp(second).unwrap_or(Ordering::Equal).then_with(|| one.cmp(other))
-        }
-        (Weight::Text(first), Weight::Text(second)) => first.cmp(second),
-        _ => Ordering::Equal,
+/// The indices of the items, in the order that is asked for.
+fn order(call: &mut Call<'_>, options: &Options<'_>, items: &[Bytes]) -> Result<Vec<usize>, Stop> {
+    let pattern = options.by.unwrap_or(ITSELF);
+    if options.alpha {
+        items.iter().for_each(|item| drop(looked_up(call, pattern, item)));
+        // None is copied: one long value may be the weight of all items.
+        let weights = items.iter().map(|item| seen(call, pattern, item));
+        return Ok(order_by(weights.collect(), options.descending, Ord::cmp));
     }
+    let weights = items.iter().map(|item| Ok((number(looked_up(call, pattern, item))?, item)));
+    Ok(order_by(weights.collect::<Result<_, Stop>>()?, options.descending, |one, other| {
+        one.partial_cmp(other).unwrap_or(Ordering::Equal)
+    }))
+}
+
+/// Those of equal weight stay in their order.
+fn order_by<W>(weights: Vec<W>, descending: bool, compare: impl Fn(&W, &W) -> Ordering) -> Vec<usize> {
+    let mut weighed: Vec<_> = weights.into_iter().enumerate().collect();
+    weighed
+        .sort_by(|(_, one), (_, other)| if descending { compare(other, one) } else { compare(one, other) });
+    weighed.into_iter().map(|(index, _)| index).collect()
 }
 
 /// The part of `len` items that a limit leaves.
@@ -192,13 +216,8 @@ fn run(call: &mut Call<'_>, may_store: bool) -> Result<(), Stop> {
             items.reverse();
         }
     } else {
-        let mut weighed = Vec::with_capacity(items.len());
-        for item in items {
-            let weight = weight(call, &options, &item)?;
-            weighed.push((item, weight));
-        }
-        weighed.sort_by(|one, other| if options.descending { order(other, one) } else { order(one, other) });
-        items = weighed.into_iter().map(|(item, _)| item).collect();
+        let order = order(call, &options, &items)?;
+        items = order.into_iter().map(|index| std::mem::take(&mut items[index])).collect();
     }
     let range = limited(options.limit, items.len());
     let found = &items[range];
@@ -210,38 +229,30 @@ fn run(call: &mut Call<'_>, may_store: bool) -> Result<(), Stop> {
 
 fn reply(call: &mut Call<'_>, options: &Options<'_>, found: &[Bytes]) -> Result<(), Stop> {
     let start = call.reply.mark();
-    call.reply.array(found.len() * options.get.len().max(1));
-    for item in found {
+    call.reply.array(found.len() * options.get.len());
+    for (pattern, item) in options.wanted(found) {
         if call.reply.written_since(start) > BULK_BYTES_MAX {
             call.reply.take_back(start);
             return Err(REPLY_TOO_LARGE.into());
         }
-        if options.get.is_empty() {
+        if pattern == ITSELF {
             call.reply.bulk(item);
-        }
-        for pattern in &options.get {
-            match looked_up(call, pattern, item) {
-                Some(value) => call.reply.bulk(&value),
-                None => call.reply.null(),
-            }
+        } else if let Some(value) = looked_up(call, pattern, item).map(Cow::into_owned) {
+            call.reply.bulk(&value);
+        } else {
+            call.reply.null();
         }
     }
     Ok(())
 }
 
 fn store(call: &mut Call<'_>, target: usize, options: &Options<'_>, found: &[Bytes]) -> Result<(), Stop> {
-    if options.get.is_empty() {
-        call.room_for_result(found.iter().map(|item| item.len()))?;
-    }
+    let length = |(pattern, item)| seen(call, pattern, item).map_or(0, |value| value.len());
+    call.room_for_result(options.wanted(found).map(length))?;
     let mut list = List::default();
-    for item in found {
-        if options.get.is_empty() {
-            list.apply(&ListChange::PushBack { item: item.into() });
-        }
-        for pattern in &options.get {
-            let value = looked_up(call, pattern, item).unwrap_or_default();
-            list.apply(&ListChange::PushBack { item: (&value).into() });
-        }
+    for (pattern, item) in options.wanted(found) {
+        let value = looked_up(call, pattern, item).unwrap_or_default();
+        list.apply(&ListChange::PushBack { item: (&value[..]).into() });
     }
     let (place, len) = (call.place(target), list.view().len());
     if len == 0 {
@@ -286,6 +297,9 @@ mod tests {
             ("SORT {k}l BY nosort DESC LIMIT 0 2", "*2|$1|2|$2|10|"),
             ("MSET {k}w1 9 {k}w2 8 {k}w3 7 {k}w10 6", "+OK|"),
             ("SORT {k}l BY {k}w*", "*4|$2|10|$1|3|$1|2|$1|1|"),
+            ("SORT {k}l BY {k}w* ALPHA DESC", "*4|$1|1|$1|2|$1|3|$2|10|"),
+            ("SORT {k}l BY {k}none* ALPHA DESC", "*4|$1|3|$1|1|$2|10|$1|2|"),
+            ("SORT {k}l BY {k}none* DESC", "*4|$1|3|$1|2|$2|10|$1|1|"),
             ("HSET {k}h1 f one", ":1|"),
             ("SORT {k}l LIMIT 0 1 GET # GET {k}h*->f GET {k}none*", "*3|$1|1|$3|one|$-1|"),
             ("SORT {k}l STORE {k}t", ":4|"),

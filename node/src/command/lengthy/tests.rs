@@ -43,6 +43,16 @@ fn bench() -> Bench {
 }
 
 #[test]
+fn what_multiplies_a_short_request_counts() {
+    let mut bench = bench();
+    bench.words(&format!("rpush list{}", numbers(1000, 1)));
+    let sort = |gets| format!("sort list{}", " get #".repeat(gets));
+    let push = |bytes| format!("rpush {}{}", "k".repeat(bytes), numbers(1000, 1));
+    assert_pairs(&bench, &[(&sort(1000), &sort(2)), (&push(3000), &push(30))]);
+    assert!(!is_lengthy(&bench, &push(3000), false));
+}
+
+#[test]
 fn it_depends_on_what_a_command_touches_of_a_large_value() {
     let (mut bench, long, pairs) = (bench(), "v".repeat(LONG), numbers(MANY, 2));
     for line in [

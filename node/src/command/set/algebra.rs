@@ -10,6 +10,7 @@ use ahash::RandomState;
 use korum_protocol::resp::ReplyWriter;
 
 use crate::command::args::integer;
+use crate::command::operand::{Operand, Subtrahends};
 use crate::command::{Call, SYNTAX_ERROR, Stop, reply_string};
 use crate::store::{Classes, Collection, Keyspace, Set, SetRef, StringRef, Value, ValueRef};
 
@@ -165,18 +166,8 @@ fn union<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
     members.filter(|member| seen.insert(member.bytes())).collect()
 }
 
-/// Takes each of the other sets away, by the smaller of the two.
 fn difference<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
     let Some((Some(first), others)) = sets.split_first() else { return Vec::new() };
-    let mut left: HashSet<Cow<'s, [u8]>, RandomState> = first.iter().map(StringRef::bytes).collect();
-    for other in others.iter().flatten() {
-        if other.len() < left.len() {
-            for member in other.iter() {
-                left.remove(&member.bytes()[..]);
-            }
-        } else {
-            left.retain(|member| !other.contains(member));
-        }
-    }
-    first.iter().filter(|member| left.contains(&member.bytes()[..])).collect()
+    let others = Subtrahends::new(others.iter().flatten().copied().map(Operand::Plain), first.len());
+    first.iter().filter(|member| others.lack(&member.bytes())).collect()
 }

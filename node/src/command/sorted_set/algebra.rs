@@ -10,9 +10,10 @@ use korum_protocol::resp::ReplyWriter;
 use super::range::store;
 use super::{Layout, number};
 use crate::command::args::{integer, is};
+use crate::command::operand::{Operand, Subtrahends};
 use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE};
 use crate::store::members::Members;
-use crate::store::{Keyspace, Score, SetRef, SortedSet, SortedSetRef, StringRef, Value, ValueRef};
+use crate::store::{Keyspace, Score, SortedSet, Value, ValueRef};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -108,11 +109,11 @@ fn answer(call: &mut Call<'_>, operation: Operation, command: &str) {
         let options = Options::parse(call, &keys, |option| operation.takes(option) || with_scores(option))?;
         let sources = sources(call.keyspace, call, keys, &options);
         if call.is_put_off(sources.iter().map(Source::len).sum()) {
-            let shared: Vec<_> = sources.iter().map(|source| (source.held.shared(), source.weight)).collect();
+            let shared: Vec<_> = sources.iter().map(|source| (source.set.shared(), source.weight)).collect();
             call.put_off(move |reply| {
                 let sources = shared.iter().map(|(value, weight)| {
-                    let held = Held::of(value.as_ref().map(Value::as_ref));
-                    Source { held, weight: *weight }
+                    let set = Operand::of(value.as_ref().map(Value::as_ref));
+                    Source { set, weight: *weight }
                 });
                 operation.write(sources.collect(), &options, reply);
             });
@@ -206,34 +207,8 @@ impl Options {
 
 /// One of the sets, and what its scores are multiplied with.
 struct Source<'s> {
-    held: Held<'s>,
+    set: Operand<'s>,
     weight: f64,
-}
-
-#[derive(Clone, Copy)]
-enum Held<'s> {
-    None,
-    Plain(SetRef<'s>),
-    Sorted(SortedSetRef<'s>),
-}
-
-impl<'s> Held<'s> {
-    fn of(value: Option<ValueRef<'s>>) -> Self {
-        match value {
-            Some(ValueRef::Set(set)) => Self::Plain(set),
-            Some(ValueRef::SortedSet(set)) => Self::Sorted(set),
-            _ => Self::None,
-        }
-    }
-
-    /// The same set as it is now, which others may change meanwhile.
-    fn shared(self) -> Option<Value> {
-        match self {
-            Self::None => None,
-            Self::Plain(set) => Some(Value::Set(Box::new(set.to_set()))),
-            Self::Sorted(set) => Some(Value::SortedSet(Box::new(set.to_sorted_set()))),
-        }
-    }
 }
 
 /// The sets of these arguments, all at once.
@@ -247,39 +222,14 @@ fn sources<'k>(
     keys.enumerate()
         .map(|(at, index)| {
             let value = keyspace.peek(call.place(index).key, call.now_ms).map(|entry| entry.value());
-            Source { held: Held::of(value), weight: weight(at) }
+            Source { set: Operand::of(value), weight: weight(at) }
         })
         .collect()
 }
 
-impl<'s> Source<'s> {
+impl Source<'_> {
     fn len(&self) -> usize {
-        match self.held {
-            Held::None => 0,
-            Held::Plain(set) => set.len(),
-            Held::Sorted(set) => set.len(),
-        }
-    }
-
-    /// The weighed score of a member.
-    fn score(&self, member: &[u8]) -> Option<f64> {
-        match self.held {
-            Held::None => None,
-            Held::Plain(set) => set.contains(member).then_some(self.weight),
-            Held::Sorted(set) => set.score(member).map(|score| score.get() * self.weight),
-        }
-    }
-
-    /// All members with their scores, not weighed.
-    fn iter(&self) -> impl Iterator<Item = (Cow<'s, [u8]>, f64)> + use<'s> {
-        let (plain, sorted) = match self.held {
-            Held::None => (None, None),
-            Held::Plain(set) => (Some(set), None),
-            Held::Sorted(set) => (None, Some(set)),
-        };
-        let plain = plain.into_iter().flat_map(SetRef::iter).map(|member| (StringRef::bytes(member), 1.0));
-        let sorted = sorted.into_iter().flat_map(SortedSetRef::iter);
-        plain.chain(sorted.map(|(member, score)| (Cow::Borrowed(member), score.get())))
+        self.set.len()
     }
 }
 
@@ -322,7 +272,7 @@ fn score(number: f64) -> Score {
 fn union<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> Vec<Found<'s>> {
     let mut found: Members<(Cow<'s, [u8]>, f64)> = Members::default();
     for source in sources {
-        for (member, number) in source.iter() {
+        for (member, number) in source.set.iter() {
             let number = number_or_zero(number * source.weight);
             match found.find(&member).and_then(|index| found.get_mut(index)) {
                 Some((_, old)) => *old = aggregate.of(*old, number),
@@ -339,11 +289,11 @@ fn intersection<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> impl Iterat
         sources.split_first().map_or((None, &[][..]), |(first, others)| (Some(first), others));
     first
         .into_iter()
-        .flat_map(|first| first.iter().map(move |(member, number)| (member, number * first.weight)))
+        .flat_map(|first| first.set.iter().map(move |(member, number)| (member, number * first.weight)))
         .filter_map(move |(member, number)| {
             let mut total = number_or_zero(number);
             for other in others {
-                total = aggregate.of(total, other.score(&member)?);
+                total = aggregate.of(total, other.set.score(&member)? * other.weight);
             }
             Some((member, score(total)))
         })
@@ -351,6 +301,7 @@ fn intersection<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> impl Iterat
 
 fn difference<'s>(sources: &[Source<'s>]) -> Vec<Found<'s>> {
     let Some((first, others)) = sources.split_first() else { return Vec::new() };
-    let members = first.iter().filter(|(member, _)| others.iter().all(|other| other.score(member).is_none()));
+    let others = Subtrahends::new(others.iter().map(|other| other.set), first.len());
+    let members = first.set.iter().filter(|(member, _)| others.lack(member));
     members.map(|(member, number)| (member, score(number))).collect()
 }

@@ -4,6 +4,7 @@
 //! commands came, as a part of the step that brought it: so nobody comes in between.
 //! Not here: the way of the reply (`blocking`), the order itself (`store::waiting`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -277,6 +278,11 @@ pub fn run_waiting(primary: &mut Primary, ground: &mut Ground<'_>) -> Vec<Run> {
     let mut done = Vec::new();
     let mut places: Vec<HashPosition> = ground.effects.places().flatten().collect();
     places.dedup();
+    if places.len() > 2 {
+        // All effects have happened, so a second visit finds nothing new.
+        let mut seen = BTreeSet::new();
+        places.retain(|place| seen.insert(*place));
+    }
     let mut next = 0;
     while let Some(&position) = places.get(next) {
         next += 1;

@@ -45,6 +45,9 @@ use crate::store::served::Token;
 /// 65,536 of them.
 pub(super) const SLOTS_MAX: usize = 1024;
 pub(super) const TOO_MANY_SLOTS: &str = "ERR a command cannot wait for keys of more than 1024 slots; name fewer keys, or give them a hash tag {...} in common, which puts them into one slot";
+/// The most words before keys and ids or behind them, and their bytes, with which a command is taken apart: each slot gets a copy of them.
+const OPTIONS_MAX: usize = 16;
+const OPTION_BYTES_MAX: usize = 256;
 
 /// A command whose keys are in several slots, as commands on one slot each.
 #[derive(Clone)]
@@ -90,6 +93,11 @@ impl Several {
         let at: Vec<usize> = key_positions(spec, args).ok()?.collect();
         let first = slot_of(args.get(*at.first()?)?);
         if at.iter().all(|&at| slot_of(&args[at]) == first) {
+            return None;
+        }
+        let each = if kind.is_some() { 1 } else { 2 };
+        let options = [args.part(1, at[0]), args.tail(at[0] + each * at.len())];
+        if options.iter().any(|words| words.len() > OPTIONS_MAX || words.bytes() > OPTION_BYTES_MAX) {
             return None;
         }
         let mut places: HashMap<u16, usize> = HashMap::new();

@@ -59,6 +59,14 @@ fn each_slot_gets_the_command_with_its_own_keys() {
 }
 
 #[test]
+fn options_that_no_client_needs_are_not_copied_for_each_slot() {
+    let (long, many) = ("0".repeat(300), " COUNT 1".repeat(9));
+    assert!(several_at(Port::Client, &format!("BLPOP a b {long}")).is_none());
+    assert!(several_at(Port::Client, &format!("XREAD{many} STREAMS a b 0 0")).is_none());
+    assert!(several_at(Port::Client, &format!("XREAD STREAMS {long} b 0 {long}")).is_some());
+}
+
+#[test]
 fn streams_are_read_with_their_own_ids() {
     let several = several("XREAD BLOCK 70 COUNT 2 STREAMS a1{a} b a2{a} 1-1 $ 3");
     let found: Vec<[String; 3]> =

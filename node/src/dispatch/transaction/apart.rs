@@ -84,7 +84,7 @@ async fn watch(
         return Err(KEY_TOO_LONG.into());
     }
     let view = node.view();
-    let mut slots: Vec<u16> = keys.iter().map(slot_of).collect();
+    let slots: Vec<u16> = keys.iter().map(slot_of).collect();
     let is_allowed = several::is_wanted(node, caller);
     let asked = if is_allowed { &slots[..1] } else { &slots[..] };
     match route(&view, node.id(), caller.port, asked.iter().copied()) {
@@ -93,10 +93,11 @@ async fn watch(
         Route::Moved(slot, primary) => return Err(node.moved(&view, slot, primary, caller.with_tls).into()),
         Route::Here(_) | Route::Forward(..) | Route::Elsewhere => {}
     }
-    slots.sort_unstable();
-    slots.dedup();
-    for slot in slots {
-        let mine = || keys.iter().filter(|key| slot_of(key) == slot);
+    let mut keys: Vec<(u16, &[u8])> = slots.into_iter().zip(keys.iter()).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    for of_slot in keys.chunk_by(|(one, _), (other, _)| one == other) {
+        let (slot, mine) = (of_slot[0].0, || of_slot.iter().map(|&(_, key)| key));
         let request = watch_request(slot, mine());
         let reply = ask(node, view.partition_of_slot(slot), request[..].into(), caller, asker).await;
         let reply = reply.flat();

@@ -6,14 +6,17 @@
 //! Not here: the options of the commands (`dump`), the format itself (`korum_protocol::rdb`).
 //! Next: `stream` is about streams.
 
+use std::borrow::Cow;
+
 use korum_protocol::rdb::form::{Form, Kind, VERSION_MAX};
 use korum_protocol::rdb::items::{Item, Items};
 pub use korum_protocol::rdb::{RdbError, functions};
 use korum_protocol::rdb::{payload, string};
+use korum_protocol::rope::HELD_BYTES_MIN;
 
 use crate::store::{
     Collection, Hash, HashChange, HashRef, List, ListChange, Score, Set, SetChange, SortedSet,
-    SortedSetChange, StringRef, Value, ValueRef,
+    SortedSetChange, StringRef, StringValue, Value, ValueRef,
 };
 use string::write_length;
 
@@ -96,7 +99,12 @@ fn write_with_deadlines(out: &mut Vec<u8>, hash: HashRef<'_>) {
 pub fn restore(payload: &[u8]) -> Result<Value, RdbError> {
     let (form, mut input) = payload::value(payload)?;
     let value = match form.kind() {
-        Kind::String => ValueRef::string(&string::read(&mut input)?).to_value(),
+        Kind::String => match string::read(&mut input)? {
+            Cow::Owned(long) if long.len() >= HELD_BYTES_MIN => {
+                Value::String(StringValue::Bytes(long.into()))
+            }
+            string => ValueRef::string(&string).to_value(),
+        },
         Kind::List => list(form, &mut input)?,
         Kind::Set => set(form, &mut input)?,
         Kind::SortedSet => sorted_set(form, &mut input)?,

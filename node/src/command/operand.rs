@@ -1,0 +1,120 @@
+//! A set or a sorted set as one of several that are put together.
+//!
+//! For: what both kinds are asked alike, and finding what is in none of many.
+//! Not here: the commands (`set::algebra`, `sorted_set::algebra`), weights.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use ahash::RandomState;
+
+use crate::store::{SetRef, SortedSetRef, StringRef, Value, ValueRef};
+
+/// To gather a member takes as long as so many questions for one.
+const GATHERED_TIMES: usize = 4;
+
+/// The value of one of the keys; members of a plain set have the score 1.
+#[derive(Clone, Copy)]
+pub(super) enum Operand<'s> {
+    None,
+    Plain(SetRef<'s>),
+    Sorted(SortedSetRef<'s>),
+}
+
+impl<'s> Operand<'s> {
+    pub(super) fn of(value: Option<ValueRef<'s>>) -> Self {
+        match value {
+            Some(ValueRef::Set(set)) => Self::Plain(set),
+            Some(ValueRef::SortedSet(set)) => Self::Sorted(set),
+            _ => Self::None,
+        }
+    }
+
+    /// The same set as it is now, which others may change meanwhile.
+    pub(super) fn shared(self) -> Option<Value> {
+        match self {
+            Self::None => None,
+            Self::Plain(set) => Some(Value::Set(Box::new(set.to_set()))),
+            Self::Sorted(set) => Some(Value::SortedSet(Box::new(set.to_sorted_set()))),
+        }
+    }
+
+    pub(super) fn len(self) -> usize {
+        match self {
+            Self::None => 0,
+            Self::Plain(set) => set.len(),
+            Self::Sorted(set) => set.len(),
+        }
+    }
+
+    pub(super) fn score(self, member: &[u8]) -> Option<f64> {
+        match self {
+            Self::None => None,
+            Self::Plain(set) => set.contains(member).then_some(1.0),
+            Self::Sorted(set) => set.score(member).map(|score| score.get()),
+        }
+    }
+
+    /// All members with their scores.
+    pub(super) fn iter(self) -> impl Iterator<Item = (Cow<'s, [u8]>, f64)> {
+        let (plain, sorted) = match self {
+            Self::None => (None, None),
+            Self::Plain(set) => (Some(set), None),
+            Self::Sorted(set) => (None, Some(set)),
+        };
+        let plain = plain.into_iter().flat_map(SetRef::iter).map(|member| (StringRef::bytes(member), 1.0));
+        let sorted = sorted.into_iter().flat_map(SortedSetRef::iter);
+        plain.chain(sorted.map(|(member, score)| (Cow::Borrowed(member), score.get())))
+    }
+}
+
+/// The sets that a difference takes away. Small ones are gathered into one and large ones are asked, so that all
+/// questions together take a time that grows with the members of all, however many sets there are.
+pub(super) struct Subtrahends<'s> {
+    gathered: HashSet<Cow<'s, [u8]>, RandomState>,
+    large: Vec<Operand<'s>>,
+}
+
+impl<'s> Subtrahends<'s> {
+    /// These, for so many `questions`.
+    pub(super) fn new(sets: impl Iterator<Item = Operand<'s>>, questions: usize) -> Self {
+        let (small, large): (Vec<_>, _) = sets.partition(|set| set.len() * GATHERED_TIMES < questions);
+        let gathered = small.into_iter().flat_map(Operand::iter).map(|(member, _)| member).collect();
+        Self { gathered, large }
+    }
+
+    /// Is it in none of them?
+    pub(super) fn lack(&self, member: &[u8]) -> bool {
+        !self.gathered.contains(member) && self.large.iter().all(|set| set.score(member).is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::testing::Bench;
+    use crate::store::{Collection, Set};
+
+    #[test]
+    fn only_sets_that_are_about_as_large_as_the_first_are_asked_for_each_of_its_members() {
+        let set = |count: i64| (0..count).map(StringRef::Integer).collect::<Set>();
+        let (small, large) = (set(3), set(50));
+        let many = [Operand::Plain(small.view()), Operand::None].repeat(1000);
+        let subtrahends = Subtrahends::new(many.into_iter().chain([Operand::Plain(large.view())]), 100);
+        assert_eq!((subtrahends.gathered.len(), subtrahends.large.len()), (3, 1));
+    }
+
+    #[test]
+    fn small_and_large_sets_are_taken_away_alike() {
+        let all: String = (0..20).map(|member| format!(" {member}")).collect();
+        let most: String = (3..19).map(|member| format!(" {member}")).collect();
+        Bench::new().expect(&[
+            (&format!("sadd all{all}"), ":20|"),
+            (&format!("sadd most{most}"), ":16|"),
+            ("sadd few 0 x", ":2|"),
+            ("zadd sorted 5 19", ":1|"),
+            ("sdiff all few none most", "*3|$1|1|$1|2|$2|19|"),
+            ("zdiff 5 all few none most sorted", "*2|$1|1|$1|2|"),
+        ]);
+    }
+}

@@ -1,0 +1,82 @@
+//! Names that copies are told again and again.
+//!
+//! For: commands with many items. Each item is an effect of its own, with the key in it, so that a long key makes much
+//! of a short request: that needs room, and must fit into one message.
+//! Not here: effects (`replication::effect`), members that are not named (`removal`).
+
+use korum_protocol::command::CommandId;
+use korum_protocol::resp::Args;
+
+use super::{Call, Stop, WHOLE_BYTES_MAX};
+
+const TOO_MUCH: &str = "ERR the length of the key times the number of items is over 512 MB, too much to be copied to other nodes in one step; nothing was changed: send fewer at a time";
+/// A command with no more arguments than these has few effects.
+const FEW_ARGUMENTS: usize = 8;
+
+/// Bytes of the names in all effects of a command, at most; 0 for one with few.
+#[must_use]
+#[inline]
+pub(super) fn repeated_bytes(id: CommandId, args: &Args<'_>) -> usize {
+    use CommandId::*;
+    if args.len() <= FEW_ARGUMENTS {
+        return 0;
+    }
+    let (names, arguments_each) = match id {
+        SAdd | SRem | ZRem | LPush | RPush | LPushX | RPushX | HDel | HGetDel | HGetEx | HSetEx | HExpire
+        | HPExpire | HExpireAt | HPExpireAt | HPersist => (1, 1),
+        HSet | HMSet | ZAdd => (1, 2),
+        GeoAdd => (1, 3),
+        // Also its group and its consumer.
+        XClaim => (3, 1),
+        _ => return 0,
+    };
+    args.part(1, 1 + names).bytes() * (args.len() / arguments_each)
+}
+
+fn adds(id: CommandId) -> bool {
+    use CommandId::*;
+    matches!(id, SAdd | LPush | RPush | LPushX | RPushX | HSet | HMSet | HSetEx | ZAdd | GeoAdd)
+}
+
+impl Call<'_> {
+    /// Returns when the command may run, as far as that goes. One that only removes is not refused for lack of room.
+    ///
+    /// # Errors
+    /// With the text of its reply.
+    #[inline]
+    pub fn room_for_repeats(&self, id: CommandId) -> Result<(), Stop> {
+        match repeated_bytes(id, &self.args) {
+            bytes if bytes == 0 || !self.effects.is_recording() => Ok(()),
+            bytes if bytes > WHOLE_BYTES_MAX => Err(TOO_MUCH.into()),
+            bytes if adds(id) => self.room_for_whole(bytes),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::testing::{Bench, Within};
+    use crate::store::limit::OUT_OF_MEMORY;
+
+    #[test]
+    fn a_long_key_with_many_items_needs_room_for_each_unless_they_are_removed() {
+        let (mut bench, key) = (Bench::new(), "k".repeat(10_000));
+        let items = |count: usize| (0..count).map(|item| format!(" {item}")).collect::<String>();
+        bench.leeway = Some(Within::new(1_000_000));
+        bench.expect(&[
+            (&format!("sadd {key}{}", items(20)), ":20|"),
+            (&format!("sadd {key}{}", items(100)), &format!("-{OUT_OF_MEMORY}|")),
+            (&format!("srem {key}{}", items(100)), ":20|"),
+        ]);
+    }
+
+    #[test]
+    fn what_no_message_could_hold_is_refused() {
+        let (name, items) = ("k".repeat(1 << 20), " 1".repeat(2000));
+        for command in [format!("rpush {name}"), format!("hset {name}"), format!("xclaim s g {name} 0")] {
+            assert_eq!(Bench::new().words(&format!("{command}{items}")), format!("-{TOO_MUCH}|"));
+        }
+    }
+}
