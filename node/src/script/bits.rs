@@ -4,7 +4,7 @@
 
 use mlua::{Lua, MultiValue, Table};
 
-use super::raise;
+use super::{collector, raise};
 
 /// The functions.
 pub fn functions(lua: &Lua) -> mlua::Result<Table> {
@@ -12,7 +12,7 @@ pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     let one = |name: &str, operation: fn(i32) -> i32| {
         table.raw_set(
             name,
-            lua.create_function(move |lua, words: MultiValue| {
+            collector::function(lua, move |lua, words: MultiValue| {
                 answer(lua, number(lua, &words, 0).map(operation))
             })?,
         )
@@ -23,7 +23,7 @@ pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     let many = |name: &str, operation: fn(i32, i32) -> i32| {
         table.raw_set(
             name,
-            lua.create_function(move |lua, words: MultiValue| {
+            collector::function(lua, move |lua, words: MultiValue| {
                 let first = number(lua, &words, 0);
                 let all = (1..words.len())
                     .try_fold(first, |sum, at| Some(Some(operation(sum?, number(lua, &words, at)?))));
@@ -37,7 +37,7 @@ pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     let shift = |name: &str, operation: fn(i32, u32) -> i32| {
         table.raw_set(
             name,
-            lua.create_function(move |lua, words: MultiValue| {
+            collector::function(lua, move |lua, words: MultiValue| {
                 let (value, by) = (number(lua, &words, 0), number(lua, &words, 1));
                 answer(lua, value.zip(by).map(|(value, by)| operation(value, by.cast_unsigned() & 31)))
             })?,
@@ -50,7 +50,7 @@ pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     shift("ror", i32::rotate_right)?;
     table.raw_set(
         "tohex",
-        lua.create_function(|lua, words: MultiValue| {
+        collector::function(lua, |lua, words: MultiValue| {
             let digits = if words.len() > 1 { number(lua, &words, 1) } else { Some(8) };
             let Some((value, digits)) = number(lua, &words, 0).zip(digits) else {
                 return Err(raise::at(lua, NO_NUMBER));

@@ -9,8 +9,8 @@ use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 
 use super::format::general;
 use super::invoke::room_for_text;
-use super::raise;
 use super::watch::Watch;
+use super::{collector, raise};
 
 /// How deep tables and texts may nest, as in lua-cjson.
 const DEPTH_MAX: usize = 1000;
@@ -32,7 +32,7 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         encoder.encode(value)?;
         lua.create_string(&encoder.out)
     };
-    table.raw_set("encode", lua.create_function(encoder)?)?;
+    table.raw_set("encode", collector::function(lua, encoder)?)?;
     let watched = Rc::clone(watch);
     let decoder = move |lua: &Lua, words: MultiValue| {
         let text = match only(lua, words)? {
@@ -48,7 +48,7 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         let decoded = Decoder { lua, watch: &watched, text: &bytes, at: 0, values: 0 }.document()?;
         decoded.map_err(|problem| raise::at(lua, problem))
     };
-    table.raw_set("decode", lua.create_function(decoder)?)?;
+    table.raw_set("decode", collector::function(lua, decoder)?)?;
     Ok(table)
 }
 

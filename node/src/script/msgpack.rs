@@ -8,8 +8,8 @@ use bytes::{Buf, BufMut};
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
 use super::invoke::room_for_text;
-use super::raise;
 use super::watch::Watch;
+use super::{collector, raise};
 
 /// Tables nested deeper than this are packed as nil.
 const PACKED_DEPTH_MAX: usize = 16;
@@ -41,20 +41,20 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         }
         lua.create_string(&packer.out)
     };
-    table.raw_set("pack", lua.create_function(packer)?)?;
+    table.raw_set("pack", collector::function(lua, packer)?)?;
     let all = |lua: &Lua, text: LuaString| unpack_some(lua, &text.as_bytes(), usize::MAX, 0, false);
-    table.raw_set("unpack", lua.create_function(all)?)?;
+    table.raw_set("unpack", collector::function(lua, all)?)?;
     let one = |lua: &Lua, (text, offset): (LuaString, Option<i64>)| {
         unpack_some(lua, &text.as_bytes(), 1, offset.unwrap_or(0), true)
     };
-    table.raw_set("unpack_one", lua.create_function(one)?)?;
+    table.raw_set("unpack_one", collector::function(lua, one)?)?;
     let some = |lua: &Lua, (text, limit, offset): (LuaString, i64, Option<i64>)| {
         let (limit, offset) = (usize::try_from(limit).unwrap_or(0), offset.unwrap_or(0));
         // No limit and no offset: as `unpack`.
         let is_all = limit == 0 && offset == 0;
         unpack_some(lua, &text.as_bytes(), if is_all { usize::MAX } else { limit }, offset, !is_all)
     };
-    table.raw_set("unpack_limit", lua.create_function(some)?)?;
+    table.raw_set("unpack_limit", collector::function(lua, some)?)?;
     Ok(table)
 }
 

@@ -12,7 +12,7 @@ use super::format::general;
 use super::text::Guard;
 use super::vm::{CHUNK_NAME, FUNCTION_CHUNK_NAME};
 use super::watch::Watch;
-use super::{bits, convert, host, invoke, json, library, msgpack, pack, raise, text};
+use super::{bits, collector, convert, host, invoke, json, library, msgpack, pack, raise, text};
 use crate::command::connection::REDIS_VERSION;
 
 /// Longest text that a script writes to the log at once, bytes. Redis' `LOG_MAX_LEN`.
@@ -30,23 +30,33 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         guard.set(call, index);
         Ok(())
     };
-    host.raw_set("set_guard", lua.create_function(set_guard)?)?;
-    host.raw_set("look", lua.create_function(move |lua, ()| watched.look(lua))?)?;
+    host.raw_set("set_guard", collector::function(lua, set_guard)?)?;
+    host.raw_set("look", collector::function(lua, move |lua, ()| watched.look(lua))?)?;
     let watched = Rc::clone(watch);
-    host.raw_set("goes_on", lua.create_function(move |lua, ()| Ok(watched.goes_on(lua)))?)?;
+    // Not by `function`: it runs inside a collection.
+    let collected = lua.create_function(move |lua, ()| {
+        watched.note_collection(lua);
+        Ok(())
+    })?;
+    host.raw_set("collected", collected)?;
+    let resumes = collector::function(lua, |_, ()| {
+        collector::note_coroutine();
+        Ok(())
+    })?;
+    host.raw_set("resumes", resumes)?;
     let lower = |lua: &Lua, text: LuaString| lua.create_string(text.as_bytes().to_ascii_lowercase());
-    host.raw_set("lower", lua.create_function(lower)?)?;
+    host.raw_set("lower", collector::function(lua, lower)?)?;
     let is_name = |_: &Lua, text: LuaString| Ok(library::is_name(&text.as_bytes()));
-    host.raw_set("is_name", lua.create_function(is_name)?)?;
+    host.raw_set("is_name", collector::function(lua, is_name)?)?;
     host.raw_set("bad_name", library::BAD_NAME)?;
-    host.raw_set("call", lua.create_function(|lua, words: MultiValue| invoke::call(lua, &words))?)?;
-    host.raw_set("pcall", lua.create_function(|lua, words: MultiValue| invoke::pcall(lua, &words))?)?;
+    host.raw_set("call", collector::function(lua, |lua, words: MultiValue| invoke::call(lua, &words))?)?;
+    host.raw_set("pcall", collector::function(lua, |lua, words: MultiValue| invoke::pcall(lua, &words))?)?;
     let asked = Rc::clone(watch);
     let acl = move |_: &Lua, words: MultiValue| {
         host::may_run(asked.rights().as_deref(), &words).map_err(|text| raise::reply(text.to_owned()))
     };
-    host.raw_set("acl_check_cmd", lua.create_function(acl)?)?;
-    host.raw_set("set_repl", lua.create_function(|_, words: MultiValue| set_repl(&words))?)?;
+    host.raw_set("acl_check_cmd", collector::function(lua, acl)?)?;
+    host.raw_set("set_repl", collector::function(lua, |_, words: MultiValue| set_repl(&words))?)?;
     host.raw_set("version", REDIS_VERSION)?;
     let numbers = REDIS_VERSION.split('.').filter_map(|part| part.parse::<i64>().ok());
     host.raw_set("version_number", numbers.fold(0, |number, part| number << 8 | part))?;
@@ -61,9 +71,9 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         told.set_resp3(version == 3);
         Ok(())
     };
-    host.raw_set("setresp", lua.create_function(setresp)?)?;
+    host.raw_set("setresp", collector::function(lua, setresp)?)?;
     let error_text = |lua: &Lua, text: LuaString| lua.create_string(host::error_text(&text.as_bytes()));
-    host.raw_set("error_text", lua.create_function(error_text)?)?;
+    host.raw_set("error_text", collector::function(lua, error_text)?)?;
     let sha1hex = |_: &Lua, words: MultiValue| match (words.front(), words.len()) {
         (Some(Value::String(text)), 1) => Ok(hex(&super::digest(&text.as_bytes()))),
         (Some(Value::Integer(number)), 1) => Ok(hex(&super::digest(general(*number as f64, 14).as_bytes()))),
@@ -72,8 +82,8 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         (Some(_), 1) => Ok(hex(&super::digest(b""))),
         _ => Err(raise::plain("wrong number of arguments")),
     };
-    host.raw_set("sha1hex", lua.create_function(sha1hex)?)?;
-    host.raw_set("log", lua.create_function(|_, words: MultiValue| log(&words))?)?;
+    host.raw_set("sha1hex", collector::function(lua, sha1hex)?)?;
+    host.raw_set("log", collector::function(lua, |_, words: MultiValue| log(&words))?)?;
     let raised = |_: &Lua, problem: Value| {
         Ok(match problem {
             Value::Error(error) => {
@@ -83,17 +93,17 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
             _ => (None, raise::Kind::Text.name()),
         })
     };
-    host.raw_set("raised", lua.create_function(raised)?)?;
-    host.raw_set("line", lua.create_function(|lua, ()| Ok(line(lua)))?)?;
+    host.raw_set("raised", collector::function(lua, raised)?)?;
+    host.raw_set("line", collector::function(lua, |lua, ()| Ok(line(lua)))?)?;
     let drawn = Rc::clone(watch);
     let draw = move |lua: &Lua, bounds: MultiValue| {
         random(&drawn, &bounds).map_err(|problem| raise::at(lua, problem))
     };
-    host.raw_set("random", lua.create_function(draw)?)?;
+    host.raw_set("random", collector::function(lua, draw)?)?;
     let seeded = Rc::clone(watch);
     host.raw_set(
         "randomseed",
-        lua.create_function(move |_, number: f64| {
+        collector::function(lua, move |_, number: f64| {
             seeded.seed(number as i64);
             Ok(())
         })?,

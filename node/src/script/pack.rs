@@ -4,7 +4,7 @@
 
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
-use super::raise;
+use super::{collector, raise};
 
 /// Most bytes of one number.
 const INTEGER_BYTES_MAX: usize = 32;
@@ -115,15 +115,15 @@ pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     let packer = |lua: &Lua, values: MultiValue| {
         lua.create_string(pack(&values).map_err(|problem| raise::at(lua, problem))?)
     };
-    table.raw_set("pack", lua.create_function(packer)?)?;
+    table.raw_set("pack", collector::function(lua, packer)?)?;
     let sizer =
         |lua: &Lua, format: LuaString| size(&format.as_bytes()).map_err(|problem| raise::at(lua, problem));
-    table.raw_set("size", lua.create_function(sizer)?)?;
+    table.raw_set("size", collector::function(lua, sizer)?)?;
     let unpacker = |lua: &Lua, (format, text, start): (LuaString, LuaString, Option<i64>)| {
         let values = unpack(lua, &format.as_bytes(), &text.as_bytes(), start.unwrap_or(1))?;
         values.map(MultiValue::from_vec).map_err(|problem| raise::at(lua, problem))
     };
-    table.raw_set("unpack", lua.create_function(unpacker)?)?;
+    table.raw_set("unpack", collector::function(lua, unpacker)?)?;
     Ok(table)
 }
 

@@ -30,12 +30,8 @@ end
 
 -- Garbage --------------------------------------------------------------------------------------------------------
 
--- The collector does all of its work whenever memory has doubled. Step by step it goes by the number of allocations, not
--- by their size, and leaves a hundred copies of a long string that is appended to.
-collectgarbage("setstepmul", 0)
-
--- The host is told of that moment by the end of something that nobody holds: between two looks at the clock a script can
--- double a string until memory ends.
+-- The host is told of a collection, which comes when memory has doubled, by the end of something that nobody holds: between two
+-- looks at the clock a script can double a string until memory ends.
 local newproxy, getmetatable = newproxy, getmetatable
 local next_garbage = setmetatable({}, { __mode = "v" })
 
@@ -43,9 +39,14 @@ local function tell_of_next_collection()
   local garbage = newproxy(true)
   getmetatable(garbage).__gc = function()
     tell_of_next_collection()
-    host.goes_on()
+    host.collected()
   end
   next_garbage[1] = garbage
+end
+
+-- Behind an error, which may be that Lua had no stack left to tell of a collection.
+local function keep_telling()
+  if not next_garbage[1] then tell_of_next_collection() end
 end
 
 -- Commands -------------------------------------------------------------------------------------------------------
@@ -122,6 +123,7 @@ end)
 -- An error of a command is a text for whoever catches it.
 local function caught(ok, problem, ...)
   if ok then return ok, problem, ... end
+  keep_telling()
   problem = problem_of(problem)
   if type(problem) == "table" and type(rawget(problem, "err")) == "string" then
     return false, rawget(problem, "err")
@@ -133,11 +135,24 @@ function base.pcall(...)
   return caught(pcall(...))
 end
 
--- Lua runs the handler of the error that stops a script without looking at the clock: it could run for ever.
+-- The handler runs when the call has ended. Lua would run it where the error is raised, which may be where it does not look
+-- at the clock. As in Lua, it is given its own errors too, and is not told of a lack of memory.
+local HANDLINGS_MAX = 200
+
+local function handled(handler, ok, ...)
+  if ok then return ok, ... end
+  local problem = ...
+  for _ = 1, HANDLINGS_MAX do
+    keep_telling()
+    if problem == "not enough memory" then return false, problem end
+    ok, problem = pcall(handler, problem_of(problem))
+    if ok then return false, problem end
+  end
+  return false, "error in error handling"
+end
+
 function base.xpcall(call, handler)
-  return xpcall(call, function(problem)
-    if host.goes_on() then return handler(problem_of(problem)) end
-  end)
+  return handled(handler, pcall(call))
 end
 
 function base.rawset(table, key, value)
@@ -153,7 +168,10 @@ end
 -- Only source text is loaded: bytes that claim to be compiled could break the interpreter.
 function base.loadstring(text, name)
   if type(text) == "string" and sub(text, 1, 1) == "\27" then return nil, "compiled chunks are not loaded" end
-  return loadstring(text, name)
+  local chunk, problem = loadstring(text, name)
+  if chunk then return chunk end
+  keep_telling()
+  return nil, problem
 end
 
 function base.load(piece, name)
@@ -328,6 +346,7 @@ end
 
 local function enter(thread, ...)
   if running >= COROUTINES_MAX then error("C stack overflow", 0) end
+  host.resumes()
   running = running + 1
   return left(resume(thread, ...))
 end
@@ -517,10 +536,10 @@ local function outcome(problem)
   return { err = "ERR " .. tostring(problem), line = line }
 end
 
--- The last script may have ended anywhere, also where Lua had no stack left to tell of a collection.
+-- The last script may have ended anywhere.
 local function begin()
   running, thrown = 0, nil
-  if not next_garbage[1] then tell_of_next_collection() end
+  keep_telling()
 end
 
 -- Runs a compiled script: whether it came to its end, and its value or what stopped it.

@@ -13,9 +13,9 @@ use super::convert::cut;
 use super::format::general;
 use super::invoke::{room_for, room_for_text};
 use super::pattern::{Capture, Length, Matcher, Problem};
-use super::raise;
 use super::vm::MEMORY_MAX;
 use super::watch::Watch;
+use super::{collector, raise};
 
 /// Characters that make a text a pattern.
 const SPECIAL: &[u8] = b"^$*+?.([%-";
@@ -63,15 +63,15 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>, guard: &Rc<Guard>) -> mlua::Resul
     for (name, is_find) in [("find", true), ("match", false)] {
         let watch = Rc::clone(watch);
         let search = move |lua: &Lua, words: MultiValue| search(lua, &watch, &words, is_find);
-        table.raw_set(name, lua.create_function(search)?)?;
+        table.raw_set(name, collector::function(lua, search)?)?;
     }
     let watched = Rc::clone(watch);
     let gmatch = move |lua: &Lua, words: MultiValue| gmatch(lua, &watched, &words);
-    table.raw_set("gmatch", lua.create_function(gmatch)?)?;
+    table.raw_set("gmatch", collector::function(lua, gmatch)?)?;
     let (watched, guard) = (Rc::clone(watch), Rc::clone(guard));
     let gsub = move |lua: &Lua, words: MultiValue| gsub(lua, &watched, &guard, &words);
-    table.raw_set("gsub", lua.create_function(gsub)?)?;
-    table.raw_set("rep", lua.create_function(|lua, words: MultiValue| rep(lua, &words))?)?;
+    table.raw_set("gsub", collector::function(lua, gsub)?)?;
+    table.raw_set("rep", collector::function(lua, |lua, words: MultiValue| rep(lua, &words))?)?;
     Ok(table)
 }
 
@@ -212,7 +212,7 @@ fn search(lua: &Lua, watch: &Watch, words: &MultiValue, is_find: bool) -> mlua::
 fn gmatch(lua: &Lua, watch: &Rc<Watch>, words: &MultiValue) -> mlua::Result<Function> {
     let (text, pattern) = (text_of(lua, words, 1)?, text_of(lua, words, 2)?);
     let (watch, next) = (Rc::clone(watch), Cell::new(0));
-    lua.create_function(move |lua, _: MultiValue| {
+    collector::function(lua, move |lua, _: MultiValue| {
         let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
         let stop = Cell::new(None);
         let mut matcher = matcher(lua, &watch, &text, &pattern, &stop);

@@ -378,6 +378,7 @@ fn no_single_call_outlasts_the_limit() {
         "while true do collectgarbage() end",
         "return xpcall(function() while true do end end, function() while true do end end)",
         "return xpcall(error, function() while true do end end)",
+        "local function f() xpcall(function() collectgarbage() f() end, function() while true do end end) end f()",
         "local s = ('x'):rep(100000) return #string.gsub(s:rep(10), '.', s)",
         "local a, b = ('x'):rep(2e7) .. 'a', ('x'):rep(2e7) .. 'b' while true do local c = a < b end",
     ] {
@@ -387,6 +388,38 @@ fn no_single_call_outlasts_the_limit() {
         assert!(began.elapsed() < Duration::from_secs(20), "{endless} {:?}", began.elapsed());
     }
     assert_eq!(room.run("return string.rep('', 2000000000)"), "$0||");
+}
+
+#[test]
+fn a_handler_is_given_the_error_and_then_its_own() {
+    let mut room = Room::new();
+    for (source, answer) in [
+        ("return {xpcall(function() return 1, nil, 3 end, error)}", "*2|:1|:1|"),
+        (
+            "return {xpcall(function() error('a', 0) end, function(e) return e .. 'b', 2 end)}",
+            "*2|$-1|$2|ab|",
+        ),
+        ("return {xpcall(error, function(e) return e or error('own', 0) end)}", "*2|$-1|$3|own|"),
+        ("return {xpcall(error, error)}", "*2|$-1|$23|error in error handling|"),
+    ] {
+        assert_eq!(room.run(source), answer, "{source}");
+    }
+}
+
+#[test]
+fn a_collection_that_fails_for_lack_of_stack_leaves_the_limit_of_memory() {
+    let mut room = Room::new();
+    room.scripts.set_time_limit(Duration::from_secs(60));
+    let calls = "for i = 1, 50 do pcall(redis.call, 'echo', s:sub(i)) end";
+    let large = "local m = ('x'):rep(1e7) m = m .. m .. m .. m return #(m .. m .. m .. m)";
+    for deeper in ["pcall(f)", "pcall(coroutine.wrap(f))"] {
+        let source = format!(
+            "local s, deepest = ('x'):rep(6e4), 3 \
+             local function f() {deeper} if deepest > 0 then deepest = deepest - 1 {calls} end end f() {large}"
+        );
+        let answer = room.run(&source);
+        assert!(answer.contains("not enough memory"), "{deeper}: {answer}");
+    }
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! What a running script is told and asked: how long it may go on, for whom it runs, its random numbers.
 //!
-//! Time and memory are looked at after every so many instructions, fewer when there are large values, of which one instruction may
-//! compare or copy tens of MB, and whenever memory has doubled. An error that the script catches does not save it: from then on the next instruction fails
-//! too, whatever it is. Functions of the host that may take long look at the clock themselves ([`Watch::look`]).
+//! Time and memory are looked at after every so many instructions, fewer when there are large values, of which one instruction
+//! may compare or copy tens of MB, and whenever memory has doubled. An error that the script catches does not save it: from then
+//! on the next instruction fails too, whatever it is. Functions of the host that may take long look at the clock themselves
+//! ([`Watch::look`]).
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,7 +14,7 @@ use korum_protocol::acl::User;
 use mlua::{HookTriggers, Lua, VmState};
 
 use super::cache::{Kind, Scripts};
-use super::invoke;
+use super::{collector, invoke};
 use crate::command::LENGTHY;
 use crate::env::{Clock, Tick};
 use crate::executor::worker;
@@ -81,6 +82,7 @@ impl Watch {
         self.limit_ms.set(limit.as_millis());
         self.scripts.replace(Some((Arc::clone(scripts), scripts.kills(running.kind()))));
         self.work.take();
+        collector::begin(lua);
         self.is_resp3.set(false);
         self.rights.take();
         self.seed(0);
@@ -183,10 +185,12 @@ impl Watch {
         outcome
     }
 
-    /// As [`Self::look`], where no error may be raised: in a handler of errors, and behind a collection of garbage, during
-    /// which Lua skips a look that falls due. A script that may not go on gets the error by its next instruction.
-    pub fn goes_on(&self, lua: &Lua) -> bool {
-        !self.is_under_way.get() || self.look(lua).is_ok()
+    /// Garbage was collected, during which Lua skips a look that falls due. No error may be raised there: a script that may
+    /// not go on gets it by its next instruction.
+    pub fn note_collection(&self, lua: &Lua) {
+        if self.is_under_way.get() {
+            let _ = self.look(lua);
+        }
     }
 
     /// Stops the script, whose reply is an error with this text. Gives the error that ends it.
@@ -221,6 +225,7 @@ impl Watch {
         let triggers = HookTriggers::new().every_nth_instruction(instructions);
         // It fails for want of memory only, and then the old one goes on.
         let _ = lua.set_global_hook(triggers, move |lua, _| {
+            collector::go_on(lua);
             watch.add_work(INSTRUCTION * instructions);
             watch.look(lua)?;
             watch.arm(lua);
