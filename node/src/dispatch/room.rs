@@ -155,7 +155,12 @@ pub(super) fn room_for(
     let bytes = known + node.surplus_of(spec.id);
     let is_own_frame = caller.port == Port::Forwarded && args.bytes() >= PIECE_BYTES;
     let missing = bytes.saturating_sub(made.map_or(0, |made| made.growth));
-    match node.room(missing, if is_own_frame { args.bytes() } else { 0 }) {
+    let here = match node.room(missing, if is_own_frame { args.bytes() } else { 0 }) {
+        // What is too much now is its own scratch, which may be resident. A forwarded write that waited would give that up.
+        Room::Later if made.is_some_and(|made| made.scratch.bytes() > 0) => Room::Enough,
+        here => here,
+    };
+    match here {
         Room::Enough if !made.is_some_and(|made| made.is_promised) => node.room_on_copies(id, bytes),
         here => here,
     }

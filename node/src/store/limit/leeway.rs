@@ -19,7 +19,7 @@ use crate::node::Node;
 
 /// The longest that one command waits in all: its partition waits too, and a node that has forwarded it gives up.
 const WAIT_MAX: Duration = Duration::from_millis(2500);
-/// One that was granted this part of what any may take is not refused for its size any more.
+/// One that was granted this part of what any may take is not refused for what it may need any more, only for what it holds.
 const COMMITTED_PART: usize = 8;
 /// So much is not worth asking for under any limit, bytes: what a usual script leaves to the collector is less.
 const STEP_BYTES_MIN: usize = 1 << 20;
@@ -119,8 +119,9 @@ impl<'n> Stretch<'n> {
             if evicts && self.attempt != Attempt::Second {
                 return Err(if all > most { Denied::NoRoom } else { Denied::Later(all) });
             }
-            // Keys that have gone for it shall not have gone in vain: then it gets what can be had.
-            let all = if evicts && coming.bytes() >= most / COMMITTED_PART { all.min(most) } else { all };
+            // Keys that have gone for it shall not have gone in vain: then it gets what can be had, until it holds that.
+            let is_committed = evicts && coming.bytes() >= most / COMMITTED_PART;
+            let all = if is_committed { all.min(most).max(all.saturating_sub(want.more)) } else { all };
             let room = || node.room_ahead(all, coming.bytes());
             let last_room =
                 || std::iter::repeat_with(room).find(|room| *room != Room::Later || !waits_on(SEARCH_WAIT));
