@@ -1,8 +1,8 @@
-//! How long a command will take, and how much memory, told before it runs.
+//! How long a command will take, told before it runs.
 //!
 //! For: knowing by its arguments and the size of its keys that a command would hold its thread for milliseconds, alone or
 //! with those before it.
-//! Not here: running it on another (`dispatch::turn`), answers that are written without the lock (`later`).
+//! Not here: its memory (`memory`), running it on another (`dispatch::turn`), answers that are written without the lock (`later`).
 //!
 //! A command that is wrongly taken for lengthy waits for another thread, and ends its pipeline's batch: some tens of
 //! microseconds. Times are nanoseconds, as measured in collections of a million items, to within a factor of two.
@@ -10,7 +10,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
 use korum_protocol::rdb::payload;
 use korum_protocol::resp::Args;
@@ -25,6 +24,8 @@ use crate::replication::effect::Reach;
 use crate::script::cache::{digest, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::{Keyspace, ListRef, Source, ValueRef, integer};
+
+mod memory;
 
 /// What takes so long is lengthy.
 pub const LENGTHY: Duration = Duration::from_millis(2);
@@ -46,11 +47,6 @@ const PARTITION_BYTES_MIN: usize = 64 << 10;
 const KEYS_BYTES_MIN: usize = 1 << 20;
 /// A pattern with less behind its first `*` is taken for quick, bytes.
 const TRIED_BYTES_MIN: usize = 128;
-
-/// What a member of a collection takes beside its state, bytes.
-pub(super) const MEMBER_BYTES: usize = 32;
-/// So many keys of a command are named: an eviction compares each of them with all of their partition's.
-const STORED_KEYS_MAX: usize = 64;
 
 /// What the time of a command grows with; a number is the time for each.
 #[derive(Clone, Copy)]
@@ -187,77 +183,6 @@ impl Prospect<'_> {
         let id = self.spec.id;
         let cost = Cost::of(id).or_else(|| self.answers_under_the_lock().then(|| Cost::of_answer(id))?);
         cost.map_or(Duration::ZERO, |cost| self.time_of(cost)).max(self.time_of_arguments(source))
-    }
-
-    /// Bytes of the result that a write makes of what is stored. Only what is sure counts, since keys go for it: a union is
-    /// as large as its largest source, while nothing is known of an intersection.
-    #[must_use]
-    #[inline]
-    pub fn result_bytes(&self) -> usize {
-        use CommandId::*;
-        match self.spec.id {
-            BitOp | SUnionStore | ZUnionStore => {
-                self.keys().skip(1).map(|at| self.source_bytes(at)).max().unwrap_or(0)
-            }
-            Sort if self.keys().nth(1).is_some() && !self.args.iter().any(|word| is(word, "limit")) => {
-                self.source_bytes(1)
-            }
-            Copy => self.source_bytes(1),
-            _ => 0,
-        }
-    }
-
-    /// Bytes that it takes to make that, or to change what is stored.
-    #[must_use]
-    pub fn scratch_bytes(&self) -> usize {
-        use CommandId::*;
-        let (id, args) = (self.spec.id, self.args);
-        // A collection is written whole for the copies: as an effect, and as the frame of that.
-        let carried = 2 * usize::from(self.is_followed);
-        match id {
-            BitOp => self.result_bytes(),
-            // Its members are gathered, then stored.
-            SUnionStore | ZUnionStore | Sort => (2 + carried) * self.result_bytes(),
-            Rename | RenameNx | Move | Copy if !self.reach.covers_other_keys() && !self.is_string(1) => {
-                carried * self.source_bytes(1)
-            }
-            Append | SetRange | SetBit | BitField => {
-                self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(id, args, len))
-            }
-            _ => 0,
-        }
-    }
-
-    /// Does a replica get that result without copying it: as a string, or by the name of its source?
-    #[must_use]
-    pub fn is_result_kept(&self) -> bool {
-        self.spec.id == CommandId::BitOp
-            || self.spec.id == CommandId::Copy && (self.reach.covers_other_keys() || self.is_string(1))
-    }
-
-    fn is_string(&self, at: usize) -> bool {
-        matches!(self.value(at), Some(ValueRef::String(_)))
-    }
-
-    /// Of the key at this place among the arguments; 0 if the command does not take one of its type.
-    fn source_bytes(&self, at: usize) -> usize {
-        use CommandId::{BitOp, SUnionStore, Sort, ZUnionStore};
-        let id = self.spec.id;
-        let is_source = |value: &ValueRef<'_>| match value {
-            ValueRef::String(_) => !matches!(id, SUnionStore | ZUnionStore | Sort),
-            ValueRef::Set(_) => id != BitOp,
-            ValueRef::SortedSet(_) => !matches!(id, BitOp | SUnionStore),
-            _ => !matches!(id, BitOp | SUnionStore | ZUnionStore),
-        };
-        self.value(at).filter(is_source).map_or(0, |value| value.state_bytes() + MEMBER_BYTES * value.items())
-    }
-
-    /// Its first keys, as they are stored.
-    #[must_use]
-    pub fn stored_keys(&self) -> Vec<Bytes> {
-        let is_script = matches!(Cost::of(self.spec.id), Some(Cost::Script));
-        let places = self.keys().chain(is_script.then(|| self.keys_of_script()).into_iter().flatten());
-        places.take(STORED_KEYS_MAX).map(|at| Bytes::copy_from_slice(self.names.at(self.args, at))).collect()
     }
 
     /// Whatever else it does: to look at long arguments, or copy them. Values that are held on to take no time.

@@ -1,19 +1,20 @@
-//! Names that copies are told again and again.
+//! Names that count again for each item of a command.
 //!
-//! For: commands with many items. Each item is an effect of its own, with the key in it, so that a long key makes much
-//! of a short request: that needs room, and must fit into one message.
-//! Not here: effects (`replication::effect`), members that are not named (`removal`).
+//! For: commands with many items. The key is looked at for each, which takes time. A copy of an earlier release is told it with
+//! each, and every copy the group and the consumer of `XCLAIM`: that needs room, and must fit into one message.
+//! Not here: naming a key once (`replication::effect`), members that are not named (`removal`).
 
 use korum_protocol::command::CommandId;
 use korum_protocol::resp::Args;
 
 use super::{Call, Stop, WHOLE_BYTES_MAX};
+use crate::replication::effect::Reach;
 
-const TOO_MUCH: &str = "ERR the length of the key times the number of items is over 512 MB, too much to be copied to other nodes in one step; nothing was changed: send fewer at a time";
+const TOO_MUCH: &str = "ERR the length of the key times the number of items is over 512 MB; nothing was changed: send fewer at a time";
 /// A command with no more arguments than these has few effects.
 const FEW_ARGUMENTS: usize = 8;
 
-/// Bytes of the names in all effects of a command, at most; 0 for one with few.
+/// Bytes of the names of a command, once for each of its items; 0 for one with few.
 #[must_use]
 #[inline]
 pub(super) fn repeated_bytes(id: CommandId, args: &Args<'_>) -> usize {
@@ -48,7 +49,7 @@ impl Call<'_> {
         match repeated_bytes(id, &self.args) {
             bytes if bytes == 0 || !self.effects.is_recording() => Ok(()),
             bytes if bytes > WHOLE_BYTES_MAX => Err(TOO_MUCH.into()),
-            bytes if adds(id) => self.room_for_whole(bytes),
+            bytes if self.effects.reach == Reach::Nothing && adds(id) => self.room_for_whole(bytes),
             _ => Ok(()),
         }
     }
@@ -61,7 +62,7 @@ mod tests {
     use crate::store::limit::OUT_OF_MEMORY;
 
     #[test]
-    fn a_long_key_with_many_items_needs_room_for_each_unless_they_are_removed() {
+    fn for_copies_of_earlier_releases_a_long_key_needs_room_with_each_item_that_is_added() {
         let (mut bench, key) = (Bench::new(), "k".repeat(10_000));
         let items = |count: usize| (0..count).map(|item| format!(" {item}")).collect::<String>();
         bench.leeway = Some(Within::new(1_000_000));
@@ -70,6 +71,33 @@ mod tests {
             (&format!("sadd {key}{}", items(100)), &format!("-{OUT_OF_MEMORY}|")),
             (&format!("srem {key}{}", items(100)), ":20|"),
         ]);
+        bench.reach = Reach::Key;
+        bench.expect(&[(&format!("sadd {key}{}", items(100)), ":100|")]);
+    }
+
+    #[test]
+    fn copies_that_know_series_are_not_told_the_key_with_each_item() {
+        let key = "k".repeat(1000);
+        let items =
+            |each: &str| (0..5000).map(|item| each.replace('#', &item.to_string())).collect::<String>();
+        let lines = [
+            format!("sadd s{key}{}", items(" m#")),
+            format!("srem s{key}{}", items(" m#")),
+            format!("zadd z{key}{}", items(" # a-member-with-a-long-name-#")),
+            format!("zrem z{key}{}", items(" a-member-with-a-long-name-#")),
+            format!("lpush l{key}{}", items(" #")),
+            format!("hset h{key}{}", items(" f# v")),
+            format!("hexpire h{key} 100 fields 5000{}", items(" f#")),
+            format!("hdel h{key}{}", items(" f#")),
+        ];
+        for (reach, told) in [(Reach::Nothing, 5_000_000..6_000_000), (Reach::Key, 0..500_000)] {
+            let mut bench = Bench::new();
+            bench.reach = reach;
+            for line in &lines {
+                assert!(!bench.words(line).starts_with('-'));
+                assert!(told.contains(&bench.told), "{reach:?} {}: {}", &line[..8], bench.told);
+            }
+        }
     }
 
     #[test]

@@ -5,11 +5,10 @@
 
 use korum_protocol::rope::HELD_BYTES_MIN;
 
-use super::lengthy::MEMBER_BYTES;
 use super::{Call, Stop};
-use crate::store::Collection;
 use crate::store::keyspace::Place;
 use crate::store::limit::{OUT_OF_MEMORY, Want};
+use crate::store::{Collection, MEMBER_BYTES};
 
 impl Call<'_> {
     /// What is told to its leeway when so many bytes are about to be taken.

@@ -251,7 +251,7 @@ impl Batch {
             }
         }
         let has_effects = self.effects.count() > 0;
-        self.effort += EFFECT * self.effects.count() as u32;
+        self.effort += EFFECT * self.effects.steps() as u32;
         let mut waited = Vec::new();
         if is_write && has_effects && !primary.waiting.is_empty() {
             let mut ground = Ground {

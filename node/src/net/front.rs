@@ -19,7 +19,7 @@ const VALUE_PLACES: usize = 8;
 /// A string that is not kept as it came is copied so often: into the store, and into its effect.
 const COPIES: usize = 2;
 /// What each argument takes beside its bytes: where it stands in the request, and as an item of a collection.
-const ARGUMENT_BYTES: usize = 64;
+const ARGUMENT_BYTES: usize = 32;
 
 /// A request for which room will be made.
 #[derive(Clone, Copy)]

@@ -170,6 +170,7 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
             }
         }
         Effect::Removed { .. }
+        | Effect::Series { .. }
         | Effect::Change {
             change: Change::Stream(StreamChange::DestroyGroup { .. } | StreamChange::DeleteConsumer { .. }),
             ..
@@ -188,11 +189,13 @@ pub struct Strings<'a> {
     pub kept: Vec<&'a [u8]>,
     /// Bytes of members that are removed, of which nothing is stored.
     pub removed_bytes: usize,
+    /// How many members and fields may be new, each of which needs a place in an index.
+    pub members: usize,
 }
 
 /// The strings of the effects in a message, as far as they can be read.
 pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
-    let mut bytes = match message.body {
+    let bytes = match message.body {
         Body::Effects { bytes, .. }
         | Body::Passing { bytes }
         | Body::Chunk { bytes, .. }
@@ -201,7 +204,7 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
         Body::Compare { .. } | Body::Complete { .. } => &[],
     };
     let mut strings = Strings::default();
-    while let Ok(effect) = Effect::decode(&mut bytes) {
+    for effect in Effect::each(bytes) {
         match effect {
             Effect::Set { value: ValueRef::String(StringRef::Bytes(string)), .. }
                 if string.len() >= HELD_BYTES_MIN =>
@@ -212,6 +215,7 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
             Effect::Change { change, .. } => {
                 strings.kept.extend(change.long_item().map(Item::bytes));
                 strings.removed_bytes += change.removed_member().map_or(0, |member| member.len());
+                strings.members += usize::from(change.brings_member());
             }
             _ => {}
         }

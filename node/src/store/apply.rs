@@ -34,6 +34,12 @@ impl Keyspace {
             return None;
         };
         let place = self.place(key);
+        self.apply_at(place, effect, source, garbage);
+        Some(place.position)
+    }
+
+    #[inline]
+    fn apply_at(&mut self, place: Place<'_>, effect: &Effect<'_>, source: &Source, garbage: &mut Garbage) {
         match *effect {
             Effect::Set { value: ValueRef::String(StringRef::Bytes(bytes)), deadline_ms, .. }
                 if bytes.len() >= LARGE_VALUE_BYTES =>
@@ -50,7 +56,7 @@ impl Keyspace {
                 self.put_value(place, state.to_value(source), deadline_ms, garbage);
             }
             Effect::Parted { deadline_ms, .. } => {
-                if let Some(value) = self.take_arrived(key) {
+                if let Some(value) = self.take_arrived(place.key) {
                     self.put_value(place, value, deadline_ms, garbage);
                 }
             }
@@ -72,6 +78,9 @@ impl Keyspace {
                     tracing::error!("members that the primary has removed were missing here");
                 }
             }
+            Effect::Series { key, series } => {
+                series.steps(key).for_each(|step| self.apply_at(place, &step, source, garbage));
+            }
             Effect::Lent { from, index, .. } => self.lend(from, index, place, garbage),
             Effect::Delete { .. } | Effect::Clear | Effect::ClearRoom { .. } | Effect::ClearPart { .. } => {
                 self.remove(place, garbage);
@@ -83,7 +92,6 @@ impl Keyspace {
             Effect::Append { tail, .. } => self.append(place, tail),
             Effect::Overwrite { offset, bytes, .. } => self.overwrite(place, offset, bytes),
         }
-        Some(place.position)
     }
 
     /// Gives value and deadline of one key to another, as [`Effect::Carried`] tells; false if the first is missing.

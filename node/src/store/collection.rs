@@ -16,6 +16,9 @@ use super::source::Source;
 use super::value::{Value, ValueRef};
 use super::xstream::StreamChange;
 
+/// What a member of a collection takes beside its state, bytes.
+pub const MEMBER_BYTES: usize = 32;
+
 /// The kinds of collections; the number is their byte between nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
@@ -139,6 +142,17 @@ impl<'a> Change<'a> {
     #[must_use]
     pub fn long_item(mut self) -> Option<Item<'a>> {
         self.item_mut().copied().filter(|item| item.is_long())
+    }
+
+    /// May it add a member, or a field?
+    #[must_use]
+    pub fn brings_member(self) -> bool {
+        matches!(
+            self,
+            Self::Hash(HashChange::Set { .. })
+                | Self::Set(SetChange::Add { .. })
+                | Self::SortedSet(SortedSetChange::Put { .. })
+        )
     }
 
     /// The member that it removes. That is only looked for, so nobody copies it.

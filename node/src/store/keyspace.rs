@@ -177,7 +177,7 @@ impl Keyspace {
         if !self.table.get(slot).is_expired(now_ms) {
             if self.table.get(slot).field_deadline_ms().is_some_and(|deadline| now_ms > deadline) {
                 // A command may look once for each of its arguments.
-                let most = if effects.count() < FIELDS_AT_ONCE { FIELDS_AT_ONCE } else { 0 };
+                let most = if effects.steps() < FIELDS_AT_ONCE { FIELDS_AT_ONCE } else { 0 };
                 self.end_fields(place, now_ms, most, effects);
             }
             return Some(slot);

@@ -67,7 +67,7 @@ pub(crate) mod edits;
 #[cfg(test)]
 mod tests;
 
-pub use collection::{Change, Collection, Kind, Open};
+pub use collection::{Change, Collection, Kind, MEMBER_BYTES, Open};
 pub use counts::Count;
 pub use database::Databases;
 pub use entry::{EntryRef, Taken};

@@ -20,13 +20,14 @@
 //! | 14 | a replica says when no more is to come of a large frame (`Answer` again) |
 //! | 15 | a primary asks a replica for room before a long write or chunk (the node's `replication::promise`); a replica says when it is full |
 //! | 16 | a key that is renamed, moved or copied is named in place of its value, and many members that are removed are not named (the node's `replication::effect::Reach`) |
-//! | 17 | nor is a long member that is removed or moved; a node of 16 is told everything in full |
+//! | 17 | nor is a long member that is removed or moved |
+//! | 18 | many changes of one collection name its key once; a node of 16 or 17 is told everything in full |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 17;
+pub const VERSION: u8 = 18;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

@@ -1,5 +1,6 @@
 //! Writes of which nothing tells beforehand how much they take.
 
+use korum_protocol::peer::frame::VERSION;
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::{Connection, Reply};
@@ -69,18 +70,38 @@ fn room_is_made_for_a_string_that_a_script_appends_to_or_doubles() {
 }
 
 #[test]
-fn room_is_made_for_a_long_key_that_copies_are_told_with_each_item() {
+fn a_long_key_with_many_items_keeps_within_the_tenth_also_with_a_copy_that_is_told_it_with_each() {
     let _alone = alone();
-    let cluster = Cluster::start_with(2, &["--replication", "2"]);
-    let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "allkeys-lru"));
-    fill_with_long_values(&mut client);
-    let pushed = run(&mut client, &format!("RPUSH V{}", " 1".repeat(10_000)), 2000);
-    assert_eq!(pushed.integer(), Some(10_000), "{pushed:?}");
-    (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+    for version in [VERSION, 17] {
+        let cluster = Cluster::start_with(2, &["--replication", "2", "--peer-version", &version.to_string()]);
+        let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "allkeys-lru"));
+        fill_with_long_values(&mut client);
+        let members: String = (0..10_000).map(|member| format!(" m{member}")).collect();
+        let commands = if version == VERSION { &["SADD", "SREM"][..] } else { &["SADD"] };
+        for command in commands {
+            let count = run(&mut client, &format!("{command} V{members}"), 2000);
+            assert_eq!(count.integer(), Some(10_000), "{command}: {count:?}");
+        }
+        (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+    }
 }
 
 #[test]
-fn a_script_that_asks_for_over_half_of_the_data_is_refused_before_keys_go_or_not_at_all() {
+fn a_script_that_grows_without_end_is_refused_within_the_tenth() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    assert!(client.call("CONFIG SET maxmemory 128mb").expect("CONFIG").is_ok());
+    fill_with_long_values(&mut client);
+    let refused =
+        eval(&mut client, "local t = {} for i = 1, 1e9 do t[i] = string.rep('v', 1e5 + i) end", "k");
+    assert!(refused.text().starts_with("OOM the script"), "{refused:?}");
+    let peak = client.figure("used_memory_rss_peak");
+    assert!(peak < (128 << 20) / 100 * 110, "{peak} bytes were resident");
+}
+
+#[test]
+fn a_script_that_asks_for_over_half_of_the_data_at_once_is_refused_before_keys_go() {
     let _alone = alone();
     let cluster = Cluster::start(1);
     let mut client = limit(&cluster, 0, "allkeys-lru");

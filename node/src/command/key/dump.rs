@@ -5,11 +5,10 @@ use korum_protocol::rdb::payload;
 
 use super::rdb;
 use crate::command::args::{integer, is};
-use crate::command::lengthy::MEMBER_BYTES;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::garbage::LARGE_VALUE_BYTES;
 use crate::store::keyspace::seconds;
-use crate::store::{Classes, StringValue, Value, ValueRef};
+use crate::store::{Classes, MEMBER_BYTES, StringValue, Value, ValueRef};
 
 /// Latest deadline, Unix ms: answers are signed.
 const DEADLINE_MAX: u64 = i64::MAX as u64;

@@ -309,6 +309,7 @@ fn run_queue(
             primary.waiting.remove(ticket);
             continue;
         }
+        ground.effects.end_series();
         let before = ground.effects.count();
         match waiter.run(position, wanted, ground) {
             Found::NoValue => return,

@@ -22,12 +22,13 @@
 //! ```
 
 use bytes::{BufMut, BytesMut};
+use korum_protocol::rope::Rope;
 
 use super::EffectError;
 use super::codec::{put_bytes, put_varint, take_byte, take_bytes, take_length, take_varint};
 use super::stream;
 use crate::store::picks::{Pick, Picks};
-use crate::store::{Change, HashChange, Kind, ListChange, Score, SetChange, SortedSetChange};
+use crate::store::{Change, HashChange, Item, Kind, ListChange, Score, SetChange, SortedSetChange, Source};
 
 const HASH_SET: u8 = 1;
 const HASH_DELETE: u8 = 2;
@@ -90,6 +91,33 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl Fn
             put_item(out, &member);
         }
     }
+}
+
+/// The same, where an item that is held is not copied, nor is what `source` keeps.
+pub(super) fn put_held(out: &mut Rope, change: &Change<'_>, source: &Source) {
+    let hold = |string: &[u8]| match change.long_item().or(change.removed_member()) {
+        Some(Item::Held(held)) => Some(held.clone()),
+        Some(Item::Plain(_)) | None => source.kept(string),
+    };
+    let (start, mut held) = (out.copied().len(), Vec::new());
+    put(out.copied_mut(), change, |out, string| match hold(string) {
+        Some(long) => {
+            put_varint(out, long.len() as u64);
+            held.push((out.len(), long));
+        }
+        None => put_bytes(out, string),
+    });
+    if held.is_empty() {
+        return;
+    }
+    let (copied, mut from) = (out.copied()[start..].to_vec(), 0);
+    out.copied_mut().truncate(start);
+    for (at, long) in held {
+        out.extend_from_slice(&copied[from..at - start]);
+        out.push(long);
+        from = at - start;
+    }
+    out.extend_from_slice(&copied[from..]);
 }
 
 fn put_list(out: &mut BytesMut, change: &ListChange<'_>, put_item: impl FnOnce(&mut BytesMut, &[u8])) {

@@ -7,7 +7,9 @@ use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::{HELD_BYTES_MIN, Mark, Rope};
 use smallvec::SmallVec;
 
-use super::{Effect, Reach};
+use super::codec::put_key;
+use super::series::OpenSeries;
+use super::{CHANGE, Effect, REMOVED, Reach, change};
 use crate::store::garbage::Garbage;
 use crate::store::keyspace::Place;
 use crate::store::picks::Picks;
@@ -18,12 +20,12 @@ use crate::store::{Change, Classes, HashPosition, Notices, Source, ValueRef};
 const KEPT_BYTES: usize = 16 << 10;
 const KEPT_ITEMS: usize = 512;
 
-/// From so many effects on, or so many bytes of them, members that are removed are not named. Such a command is lengthy, or
-/// large, and takes the large lane anyway.
-const NAMING_ITEMS_MAX: usize = 8192;
-const NAMING_BYTES_MAX: usize = PIECE_BYTES;
-/// Finding where a member stands is not worth while for a name of so many bytes.
-const SHORT_NAME_BYTES: usize = 64;
+/// From so many effects on, or so many bytes of them, members that are removed are not named, and changes of a collection are
+/// joined to a series. Such a command is lengthy, or large, and takes the large lane anyway.
+const MANY_ITEMS: usize = 8192;
+const MANY_BYTES: usize = PIECE_BYTES;
+/// A name of so many bytes takes little more than to say where its member stands, which has to be found first.
+const SHORT_NAME_BYTES: usize = 16;
 
 /// Where one collected effect ends, and whom it is about.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +42,10 @@ pub struct Effects {
     read_only: bool,
     rope: Rope,
     items: SmallVec<[Item; 2]>,
+    /// The last of them, while that is a series to which steps may be added.
+    series: Option<OpenSeries>,
+    /// Steps of series beyond their first ones.
+    joined: usize,
     garbage: Garbage,
     /// The command is lengthy, so applying them may be.
     pub are_lengthy: bool,
@@ -97,6 +103,12 @@ impl Effects {
         self.items.len()
     }
 
+    /// The same, with each step of a series.
+    #[must_use]
+    pub fn steps(&self) -> usize {
+        self.items.len() + self.joined
+    }
+
     /// May applying them take long, however short they are?
     #[must_use]
     pub fn may_take_long(&self) -> bool {
@@ -128,7 +140,7 @@ impl Effects {
     pub fn clear(&mut self) {
         self.rope.clear();
         self.items.clear();
-        self.has_picks = false;
+        (self.series, self.joined, self.has_picks) = (None, 0, false);
         self.notices.clear();
     }
 
@@ -137,7 +149,7 @@ impl Effects {
     #[inline]
     pub fn end(&mut self) {
         if self.rope.len() > KEPT_BYTES || self.items.len() > KEPT_ITEMS {
-            self.items = SmallVec::new();
+            (self.items, self.series) = (SmallVec::new(), None);
             self.garbage.absorb(&mut std::mem::take(&mut self.rope).take_pieces().into_iter().collect());
         }
     }
@@ -168,27 +180,12 @@ impl Effects {
 
     /// Notes any effect on `position`.
     pub fn push(&mut self, position: Option<HashPosition>, effect: &Effect<'_>) {
-        debug_assert!(!self.read_only, "a command that reads has written");
-        self.notices.touch(effect.key());
-        if self.recording {
-            effect.encode(self.rope.copied_mut());
-        }
-        self.items.push(Item { position, end: self.rope.mark() });
+        self.note(position, effect.key(), |out| effect.encode(out.copied_mut()));
     }
 
     /// The key has this value and deadline now.
     pub fn set(&mut self, place: Place<'_>, value: ValueRef<'_>, deadline_ms: Option<u64>) {
         self.push(Some(place.position), &Effect::Set { key: place.key, value, deadline_ms });
-    }
-
-    /// As [`Self::push`], for what holds on to a long string.
-    fn push_held(&mut self, place: Place<'_>, encode: impl FnOnce(&mut Rope)) {
-        debug_assert!(!self.read_only, "a command that reads has written");
-        self.notices.touch(Some(place.key));
-        if self.recording {
-            encode(&mut self.rope);
-        }
-        self.items.push(Item { position: Some(place.position), end: self.rope.mark() });
     }
 
     /// As [`Self::set`], for a string that is held on to.
@@ -214,14 +211,13 @@ impl Effects {
 
     /// The same, where its strings may be parts of `source`.
     pub fn change_from(&mut self, place: Place<'_>, change: Change<'_>, source: &Source) {
-        self.push_held(place, |out| Effect::encode_change(place.key, &change, source, out));
+        self.push_step(place, CHANGE, |out| change::put_held(out, &change, source));
     }
 
     /// Is a member that is removed to be named? If not, [`Self::removed`] tells of it and of those that follow.
     #[must_use]
     pub fn takes_name(&self, member: &[u8]) -> bool {
-        self.reach == Reach::Nothing
-            || self.count() < NAMING_ITEMS_MAX && self.rope.len() + member.len() < NAMING_BYTES_MAX
+        self.spells_out(member.len())
     }
 
     /// Is a single member, of which a command has the name, better told by where it stands?
@@ -233,7 +229,7 @@ impl Effects {
     /// These members are gone. A copy takes that for lengthy, however few they are.
     pub fn removed(&mut self, place: Place<'_>, picks: Picks) {
         self.has_picks = true;
-        self.push(Some(place.position), &Effect::Removed { key: place.key, picks });
+        self.push_step(place, REMOVED, |out| change::put_picks(out.copied_mut(), picks));
     }
 
     /// The key has this deadline now.
@@ -270,5 +266,54 @@ impl Effects {
     /// All keys of one room that stand in a range are gone.
     pub fn cleared_part(&mut self, room: u8, range: HashRange) {
         self.push(None, &Effect::ClearPart { room, range });
+    }
+
+    /// The next change is an effect of its own, so that [`Self::count`] tells of it.
+    pub fn end_series(&mut self) {
+        self.series = None;
+    }
+
+    #[inline]
+    fn note(&mut self, position: Option<HashPosition>, key: Option<&[u8]>, encode: impl FnOnce(&mut Rope)) {
+        debug_assert!(!self.read_only, "a command that reads has written");
+        self.notices.touch(key);
+        if self.recording {
+            encode(&mut self.rope);
+        }
+        self.items.push(Item { position, end: self.rope.mark() });
+        self.series = None;
+    }
+
+    /// As [`Self::push`], for what holds on to a long string.
+    fn push_held(&mut self, place: Place<'_>, encode: impl FnOnce(&mut Rope)) {
+        self.note(Some(place.position), Some(place.key), encode);
+    }
+
+    /// Notes what happened inside a collection: an effect of this `kind`, or a step of a series. `encode` writes what
+    /// stands behind the key.
+    #[inline]
+    fn push_step(&mut self, place: Place<'_>, kind: u8, encode: impl FnOnce(&mut Rope)) {
+        if self.spells_out(0) {
+            return self.push_held(place, |out| {
+                put_key(out.copied_mut(), kind, place.key);
+                encode(out);
+            });
+        }
+        let mut series = match self.series.take().filter(|series| series.takes(place, &self.rope)) {
+            Some(series) => {
+                self.items.pop();
+                self.joined += 1;
+                series
+            }
+            None => OpenSeries::at(place.position),
+        };
+        self.push_held(place, |out| series.add(out, place.key, kind, encode));
+        self.series = Some(series);
+    }
+
+    /// Is one more effect spelled out, which has a name of so many bytes?
+    #[inline]
+    fn spells_out(&self, bytes: usize) -> bool {
+        self.reach == Reach::Nothing || self.count() < MANY_ITEMS && self.rope.len() + bytes < MANY_BYTES
     }
 }

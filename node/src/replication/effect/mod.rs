@@ -2,14 +2,14 @@
 //!
 //! For: encoding, decoding and collecting them. An effect is about one key (or all), and leaves nothing open: deadlines
 //! are absolute and chance is settled, so applying it needs no clock. Three of them refer to more of what a copy has than
-//! a name ([`Reach`]); [`Effect::Carried`] and [`Effect::Lent`] name a second key.
+//! a name ([`Reach`]); [`Effect::Carried`] and [`Effect::Lent`] name a second key, and [`Effect::Series`] stands for many.
 //! Not here: who gets them and when (`primary`), applying them (`store::Keyspace::apply`).
 //!
 //! ```text
 //! effect   = 1 key value | 2 key value deadline | 3 key | 4 key deadline | 5 key | 6 key bytes
 //!          | 7 key offset bytes | 8 | 9 key state | 10 key state deadline | 11 key change
 //!          | 12 key node booth number | 13 room | 14 key | 15 key deadline
-//!          | 16 room from until | 17 key other | 18 key other | 19 key picks | 20 key other index
+//!          | 16 room from until | 17 key other | 18 key other | 19 key picks | 20 key other index | 21 key series
 //!            set           set until               delete  deadline         persist append
 //!            overwrite            clear  a collection, the same until       a change inside one
 //!            a command that waited was served        clear one database
@@ -18,7 +18,7 @@
 //!                                 moved, copied from another key   members are gone  a member of another set
 //! key, bytes = varint length, bytes      deadline, offset, index = varint
 //! value    = 1 zigzag varint | 2 bytes | 3 bytes                        integer, string, raw string
-//! state: see `state`      change, picks: see `change`
+//! state: see `state`      change, picks: see `change`      series: see `series`
 //! ```
 //! New types of values get new type bytes; a node that meets one it does not know refuses the frame.
 
@@ -28,7 +28,7 @@ use korum_protocol::rope::Rope;
 use crate::store::picks::Picks;
 use crate::store::position::{HashPosition, HashRange};
 use crate::store::served::Token;
-use crate::store::{Change, Item, Source, ValueRef};
+use crate::store::{Change, Source, ValueRef};
 use codec::{
     put_bytes, put_key, put_value, put_varint, take_byte, take_bytes, take_length, take_value, take_varint,
 };
@@ -37,6 +37,7 @@ mod change;
 mod codec;
 mod collected;
 mod part;
+mod series;
 mod state;
 mod stream;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub(super) mod tests;
 
 pub use collected::Effects;
 pub use part::put_part;
+pub use series::Series;
 pub use state::State;
 
 const SET: u8 = 1;
@@ -66,9 +68,10 @@ const MOVED: u8 = 17;
 const COPIED: u8 = 18;
 const REMOVED: u8 = 19;
 const LENT: u8 = 20;
+const SERIES: u8 = 21;
 
 /// The first version of the peer protocol that knows all effects with a [`Reach`].
-pub(super) const REACH_SINCE: u8 = 17;
+pub(super) const REACH_SINCE: u8 = 18;
 
 /// What effects may refer to, since all who get them have it and understand them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -76,7 +79,7 @@ pub enum Reach {
     /// Everything is spelled out.
     #[default]
     Nothing,
-    /// The value of their own key: [`Effect::Removed`].
+    /// The value of their own key ([`Effect::Removed`]), and its name ([`Effect::Series`]).
     Key,
     /// What is large of other keys too: [`Effect::Carried`], [`Effect::Lent`]. A copy that lacks the other key is streamed
     /// the result.
@@ -144,6 +147,13 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// Which.
         picks: Picks,
+    },
+    /// Changes and removals in the collection of a key, one after the other.
+    Series {
+        /// The key.
+        key: &'a [u8],
+        /// Which.
+        series: Series<'a>,
     },
     /// The set of the key has a member of another one too.
     Lent {
@@ -276,6 +286,10 @@ impl<'a> Effect<'a> {
                 put_key(out, REMOVED, key);
                 change::put_picks(out, picks);
             }
+            Self::Series { key, series } => {
+                put_key(out, SERIES, key);
+                out.put_slice(series.bytes());
+            }
             Self::Lent { key, from, index } => {
                 put_key(out, LENT, key);
                 put_bytes(out, from);
@@ -334,30 +348,8 @@ impl<'a> Effect<'a> {
 
     /// Appends a `Change`. An item that is held is not copied, nor is what `source` keeps.
     pub fn encode_change(key: &[u8], change: &Change<'_>, source: &Source, out: &mut Rope) {
-        let hold = |string: &[u8]| match change.long_item().or(change.removed_member()) {
-            Some(Item::Held(held)) => Some(held.clone()),
-            Some(Item::Plain(_)) | None => source.kept(string),
-        };
-        let (start, mut held) = (out.copied().len(), Vec::new());
         put_key(out.copied_mut(), CHANGE, key);
-        change::put(out.copied_mut(), change, |out, string| match hold(string) {
-            Some(long) => {
-                put_varint(out, long.len() as u64);
-                held.push((out.len(), long));
-            }
-            None => put_bytes(out, string),
-        });
-        if held.is_empty() {
-            return;
-        }
-        let (copied, mut from) = (out.copied()[start..].to_vec(), 0);
-        out.copied_mut().truncate(start);
-        for (at, long) in held {
-            out.extend_from_slice(&copied[from..at - start]);
-            out.push(long);
-            from = at - start;
-        }
-        out.extend_from_slice(&copied[from..]);
+        change::put_held(out, change, source);
     }
 
     /// Takes one effect from the front of `input`; after an error `input` stands anywhere.
@@ -378,7 +370,7 @@ impl<'a> Effect<'a> {
             let until = HashPosition::new(take_varint(input)?);
             return Ok(Self::ClearPart { room, range: HashRange { from, until } });
         }
-        if !(SET..=LENT).contains(&kind) {
+        if !(SET..=SERIES).contains(&kind) {
             return Err(EffectError::UnknownEffect(kind));
         }
         let key = take_bytes(input)?;
@@ -402,6 +394,7 @@ impl<'a> Effect<'a> {
             MOVED | COPIED => Self::Carried { key, from: take_bytes(input)?, stays: kind == COPIED },
             CHANGE => Self::Change { key, change: change::take(input)? },
             REMOVED => Self::Removed { key, picks: change::take_picks(input)? },
+            SERIES => Self::Series { key, series: Series::take(input)? },
             LENT => Self::Lent { key, from: take_bytes(input)?, index: take_length(input)? },
             SERVED => {
                 let (node, booth) = (take_varint(input)?, take_varint(input)?);
@@ -411,6 +404,17 @@ impl<'a> Effect<'a> {
                 let offset = take_length(input)?;
                 Self::Overwrite { key, offset, bytes: take_bytes(input)? }
             }
+        })
+    }
+
+    /// The effects of `bytes`, as far as they can be read; of a series, its steps.
+    pub fn each(mut bytes: &'a [u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || Self::decode(&mut bytes).ok()).flat_map(|effect| {
+            let (single, steps) = match effect {
+                Self::Series { key, series } => (None, Some(series.steps(key))),
+                _ => (Some(effect), None),
+            };
+            single.into_iter().chain(steps.into_iter().flatten())
         })
     }
 
@@ -424,6 +428,7 @@ impl<'a> Effect<'a> {
             | Self::Carried { key, .. }
             | Self::Change { key, .. }
             | Self::Removed { key, .. }
+            | Self::Series { key, .. }
             | Self::Lent { key, .. }
             | Self::Delete { key }
             | Self::Deadline { key, .. }

@@ -6,6 +6,9 @@ use crate::store::picks::Pick;
 use crate::store::{HashChange, ListChange, Score, SetChange, SortedSetChange, StringRef};
 use proptest::prelude::*;
 
+/// A member `m` comes to a set, and the one at index 0 goes.
+const STEPS: [u8; 10] = [CHANGE, 2, 1, 1, b'm', REMOVED, 4, 0, 1, 0];
+
 /// One of each kind, of values and changes too.
 pub fn effects<'a>(key: &'a [u8], bytes: &'a [u8], number: i64, deadline: Option<u64>) -> Vec<Effect<'a>> {
     let value = |string| Effect::Set { key, value: ValueRef::String(string), deadline_ms: deadline };
@@ -57,6 +60,7 @@ pub fn effects<'a>(key: &'a [u8], bytes: &'a [u8], number: i64, deadline: Option
         removed(Pick::Drawn(number as u64)),
         removed(Pick::Index(index)),
         Effect::Lent { key, from: bytes, index },
+        Effect::Series { key, series: Series::take(&mut &STEPS[..]).unwrap() },
     ]
 }
 
@@ -109,5 +113,38 @@ fn effects_that_are_not_recorded_are_still_noted() {
         assert!(effects.places().eq([Some(HashPosition::START), None]));
         effects.clear();
         assert_eq!((effects.count(), effects.rope().len()), (0, 0));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn a_series_stands_for_the_effects_that_it_joins(
+        steps in proptest::collection::vec((0..2_usize, 0..6_u8, 0..3_usize), 1..60),
+    ) {
+        let source = Source::of(vec![7; 300_000].into());
+        // Two keys of one place.
+        let places = [&b"a"[..], b"b"].map(|key| Place { key, position: HashPosition::START });
+        let [single, joined] = [Reach::Nothing, Reach::Key].map(|reach| {
+            let mut effects = Effects::new(true);
+            effects.reach = reach;
+            for &(place, what, length) in [(0, 0, 2)].iter().chain(&steps) {
+                let item = source.buffer()[..[1, 30_000, 300_000][length]].into();
+                match what {
+                    4 => effects.removed(places[place], Picks { pick: Pick::Highest, count: length }),
+                    5 => effects.delete(places[place]),
+                    _ => effects.change_from(places[place], Change::List(ListChange::PushBack { item }), &source),
+                }
+            }
+            for (_, part) in effects.iter() {
+                let bytes = part.into_bytes();
+                let mut input = &bytes[..];
+                assert!(Effect::decode(&mut input).is_ok() && input.is_empty());
+            }
+            effects.rope().clone().into_bytes()
+        });
+        prop_assert!(Effect::each(&joined).eq(Effect::each(&single)));
+        prop_assert_eq!(Effect::each(&joined).count(), 1 + steps.len());
     }
 }

@@ -183,6 +183,7 @@ fn model_apply(model: &mut Content, effect: Effect<'_>) {
                 model.remove(key);
             }
         }
+        Effect::Series { key, series } => series.steps(key).for_each(|step| model_apply(model, step)),
         Effect::Delete { key } => drop(model.remove(key)),
         Effect::Deadline { key, deadline_ms } => {
             model.entry(key.to_vec()).and_modify(|(_, deadline)| *deadline = deadline_ms);
