@@ -93,11 +93,14 @@ fn a_script_that_grows_without_end_is_refused_within_the_tenth() {
     let mut client = limit(&cluster, 0, "allkeys-lru");
     assert!(client.call("CONFIG SET maxmemory 128mb").expect("CONFIG").is_ok());
     fill_with_long_values(&mut client);
+    let keys = |client: &mut Connection| client.call("DBSIZE").expect("DBSIZE").integer().expect("a number");
+    let before = keys(&mut client);
     let refused =
         eval(&mut client, "local t = {} for i = 1, 1e9 do t[i] = string.rep('v', 1e5 + i) end", "k");
     assert!(refused.text().starts_with("OOM the script"), "{refused:?}");
     let peak = client.figure("used_memory_rss_peak");
     assert!(peak < (128 << 20) / 100 * 110, "{peak} bytes were resident");
+    assert!(keys(&mut client) > before / 3, "far more than half of {before} keys have gone");
 }
 
 #[test]

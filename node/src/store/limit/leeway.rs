@@ -90,6 +90,8 @@ pub struct Stretch<'n> {
 #[derive(Default)]
 struct Granted<'n> {
     bytes: usize,
+    /// What it could get at most when it first asked.
+    most: Option<usize>,
     coming: Option<Coming<&'n Node>>,
     /// Once it has stood in line: its turn, if that has come.
     turn: Option<Option<MutexGuard<'n, ()>>>,
@@ -115,6 +117,8 @@ impl<'n> Stretch<'n> {
         let spare = node.spare_beside(coming.bytes());
         let is_tight = all as u64 + Inlet::Client.allowance(node.live.maxmemory()) > spare;
         let (evicts, most) = (is_tight && node.policy().is_some(), scratch::most(node).max(spare as usize));
+        // Else each key that goes for it would let another one go.
+        let most = if want.goes_on { most } else { *granted.most.get_or_insert(most) };
         if is_tight && !want.goes_on {
             if evicts && self.attempt != Attempt::Second {
                 return Err(if all > most { Denied::NoRoom } else { Denied::Later(all) });
