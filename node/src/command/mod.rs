@@ -44,6 +44,7 @@ pub mod hyperloglog;
 pub mod key;
 pub mod list;
 pub mod partition;
+pub mod records;
 pub mod sample;
 pub mod scan;
 pub mod script;

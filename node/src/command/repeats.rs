@@ -1,7 +1,7 @@
-//! Names that count again for each item of a command.
+//! Keys that count again for each item of a command.
 //!
 //! For: commands with many items. The key is looked at for each, which takes time. A copy of an earlier release is told it with
-//! each, and every copy the group and the consumer of `XCLAIM`: that needs room, and must fit into one message.
+//! each: that needs room, and must fit into one message.
 //! Not here: naming a key once (`replication::effect`), members that are not named (`removal`).
 
 use korum_protocol::command::CommandId;
@@ -14,7 +14,7 @@ const TOO_MUCH: &str = "ERR the length of the key times the number of items is o
 /// A command with no more arguments than these has few effects.
 const FEW_ARGUMENTS: usize = 8;
 
-/// Bytes of the names of a command, once for each of its items; 0 for one with few.
+/// Bytes of the key of a command, once for each of its items; 0 for one with few.
 #[must_use]
 #[inline]
 pub(super) fn repeated_bytes(id: CommandId, args: &Args<'_>) -> usize {
@@ -22,16 +22,14 @@ pub(super) fn repeated_bytes(id: CommandId, args: &Args<'_>) -> usize {
     if args.len() <= FEW_ARGUMENTS {
         return 0;
     }
-    let (names, arguments_each) = match id {
+    let arguments_each = match id {
         SAdd | SRem | ZRem | LPush | RPush | LPushX | RPushX | HDel | HGetDel | HGetEx | HSetEx | HExpire
-        | HPExpire | HExpireAt | HPExpireAt | HPersist => (1, 1),
-        HSet | HMSet | ZAdd => (1, 2),
-        GeoAdd => (1, 3),
-        // Also its group and its consumer.
-        XClaim => (3, 1),
+        | HPExpire | HExpireAt | HPExpireAt | HPersist => 1,
+        HSet | HMSet | ZAdd => 2,
+        GeoAdd => 3,
         _ => return 0,
     };
-    args.part(1, 1 + names).bytes() * (args.len() / arguments_each)
+    args[1].len() * (args.len() / arguments_each)
 }
 
 fn adds(id: CommandId) -> bool {
@@ -103,7 +101,7 @@ mod tests {
     #[test]
     fn what_no_message_could_hold_is_refused() {
         let (name, items) = ("k".repeat(1 << 20), " 1".repeat(2000));
-        for command in [format!("rpush {name}"), format!("hset {name}"), format!("xclaim s g {name} 0")] {
+        for command in [format!("rpush {name}"), format!("hset {name}")] {
             assert_eq!(Bench::new().words(&format!("{command}{items}")), format!("-{TOO_MUCH}|"));
         }
     }

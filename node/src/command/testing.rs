@@ -74,6 +74,14 @@ impl Leeway for Within {
         self.denial().map_or(Ok(Duration::ZERO), Err)
     }
 
+    fn bound(&self) -> usize {
+        self.bytes + (1 << 20)
+    }
+
+    fn overrun(&self) {
+        self.denial.set(Some(Denied::NoRoom));
+    }
+
     fn denial(&self) -> Option<Denied> {
         self.denial.get()
     }

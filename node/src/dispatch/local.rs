@@ -24,6 +24,7 @@ use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
 use crate::command::allowance::may_pop_several;
 use crate::command::growth::{growth_on, may_grow};
+use crate::command::records::keeps_records;
 use crate::command::{LENGTHY, Names, Prospect};
 use crate::node::Node;
 use crate::replication::credit::Balance;
@@ -100,7 +101,7 @@ impl Batch {
                 self.block(id);
                 return false;
             }
-            Room::None(why) if spec.flags.contains(Flags::DENYOOM) => {
+            Room::None(why) if self.is_refusable((command, id), spec) => {
                 let out = match into {
                     Into::Out => &mut self.out,
                     Into::Scratch => &mut self.scratch,
@@ -153,16 +154,14 @@ impl Batch {
         let foreseen = held.keyspace.memory_bytes() + known;
         let which = (visit.command, visit.id);
         let scratch = self.room_made_for(which).map_or(0, |made| made.scratch.bytes());
-        let attempt = match visit.may_take_long {
-            false => Attempt::Quick,
-            true if self.scratch_asked_by(which).is_none() => Attempt::Lengthy,
-            true => Attempt::Second,
-        };
+        let asked = self.scratch_asked_by(which);
+        let attempt =
+            if visit.may_take_long { asked.map_or(Attempt::Lengthy, Attempt::Again) } else { Attempt::Quick };
         let stretch =
             Stretch::new(node, foreseen + scratch + scratch_of_request(visit.spec, visit.args), attempt);
         let has_run = self.execute_held(node, held, visit, Some(&stretch));
         if let Some(Denied::Later(more)) = stretch.denial() {
-            self.outgrown.push((which, scratch + more));
+            self.outgrown.push((which, scratch.max(asked.unwrap_or(0)) + more));
             self.spend_room(which);
             self.wanted.get_or_insert(Wanted { partition: visit.id, lengthy: None, need: None });
         }
@@ -239,6 +238,7 @@ impl Batch {
             self.effects.notices.clear();
             if denial != Denied::NoRoom {
                 out.truncate(start);
+                self.parking = parking;
                 return false;
             }
         }
@@ -372,9 +372,14 @@ impl Batch {
         self.room_made_for(which).is_some_and(|made| made.is_promised)
     }
 
+    /// Is it not run at all without room? Any single command that has asked for scratch is one that adds.
+    fn is_refusable(&self, which: Which, spec: &CommandSpec) -> bool {
+        spec.flags.contains(Flags::DENYOOM) || !is_unit(spec.id) && self.scratch_asked_by(which).is_some()
+    }
+
     #[inline]
     fn scratch_asked_by(&self, which: Which) -> Option<usize> {
-        self.outgrown.iter().find(|(outgrown, _)| *outgrown == which).map(|&(_, bytes)| bytes)
+        self.outgrown.iter().rfind(|(outgrown, _)| *outgrown == which).map(|&(_, bytes)| bytes)
     }
 
     #[inline]
@@ -409,9 +414,8 @@ impl Batch {
         args: &Args<'_>,
         caller: Caller,
     ) -> Option<usize> {
-        let may_need =
-            spec.flags.contains(Flags::WRITE) && (spec.flags.contains(Flags::DENYOOM) || is_unit(spec.id));
-        if !may_need {
+        let may_add = spec.flags.contains(Flags::DENYOOM) || is_unit(spec.id) || keeps_records(spec.id);
+        if !spec.flags.contains(Flags::WRITE) || !may_add {
             return None;
         }
         let grows = may_grow(spec.id, args);

@@ -187,7 +187,7 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
 pub struct Strings<'a> {
     /// The long ones that the store keeps as they are: they may have to be copied before the message is applied.
     pub kept: Vec<&'a [u8]>,
-    /// Bytes of members that are removed, of which nothing is stored.
+    /// Bytes of members, fields and items that are removed, of which nothing is stored.
     pub removed_bytes: usize,
     /// How many members and fields may be new, each of which needs a place in an index.
     pub members: usize,
@@ -214,7 +214,7 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
             Effect::Collection { state, .. } => strings.kept.extend(state.long_items()),
             Effect::Change { change, .. } => {
                 strings.kept.extend(change.long_item().map(Item::bytes));
-                strings.removed_bytes += change.removed_member().map_or(0, |member| member.len());
+                strings.removed_bytes += change.sought().map_or(0, |name| name.len());
                 strings.members += usize::from(change.brings_member());
             }
             _ => {}

@@ -10,7 +10,7 @@
 use std::cell::Cell;
 
 use mlua::state::{GcIncParams, GcMode};
-use mlua::{FromLuaMulti, Function, IntoLuaMulti, Lua};
+use mlua::{FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue};
 
 /// Half of the calls that Lua nests through C (`LUAI_MAXCCALLS`).
 const SHALLOW_CALLS_MAX: usize = 100;
@@ -45,12 +45,14 @@ pub fn function<A: FromLuaMulti, R: IntoLuaMulti>(
     lua: &Lua,
     work: impl Fn(&Lua, A) -> mlua::Result<R> + 'static,
 ) -> mlua::Result<Function> {
-    lua.create_function(move |lua, arguments| {
+    lua.create_function(move |lua, words: MultiValue| {
         if HAS_COROUTINES.get() || lua.inspect_stack(SHALLOW_CALLS_MAX, |_| ()).is_some() {
             RESTS.set(true);
             lua.gc_stop();
         }
-        let results = work(lua, arguments).and_then(|results| results.into_lua_multi(lua));
+        // Behind the rest, since making a string of a number may collect.
+        let arguments = A::from_lua_args(words, 1, None, lua);
+        let results = arguments.and_then(|arguments| work(lua, arguments)?.into_lua_multi(lua));
         go_on(lua);
         results
     })

@@ -20,7 +20,7 @@ use mlua::{Lua, MultiValue, Value};
 use super::convert::to_lua;
 use super::format::general;
 use super::invoke::Host;
-use super::vm::make;
+use super::vm::{MEMORY_MAX, make};
 use super::watch::Watch;
 use crate::acl::log::Denied;
 use crate::command::growth::{growth, may_grow};
@@ -142,13 +142,22 @@ impl Host for Commands<'_, '_> {
             (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(0));
         // Any instruction may copy all that it holds, unseen. What it has written is taken for that copy.
         let copy = own.saturating_sub(held.saturating_sub(self.held_bytes));
+        // At its end the short strings of its effects are copied into a frame.
+        let frame = self.call.effects.rope().copied().len();
         let want = Want {
             held: held + own + outside,
-            more: more.max(copy),
+            more: more.max(copy) + frame,
             goes_on: goes_on || self.terms.allows_full,
         };
         self.watch.excuse(leeway.grant(want).map_err(|_| self.watch.stop(lua, NO_ROOM.to_owned()))?);
-        Ok(())
+        self.fence_in(lua)
+    }
+
+    fn ran_out(&self, lua: &Lua) {
+        if let Some(leeway) = self.call.leeway.filter(|_| self.fence() < MEMORY_MAX) {
+            leeway.overrun();
+            self.watch.stop(lua, NO_ROOM.to_owned());
+        }
     }
 
     fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
@@ -168,7 +177,9 @@ impl Host for Commands<'_, '_> {
         };
         let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
-        if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out) {
+        let has_run = self.run(Args::new(buffer, &ranges), &source, version, &mut out);
+        self.fence_in(lua)?;
+        if let Err(text) = has_run {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
@@ -206,6 +217,24 @@ impl<'c, 'a> Commands<'c, 'a> {
             published: 0,
             grown: 0,
         })
+    }
+
+    /// What its interpreter may hold, bytes. One instruction may take any multiple of what is there, unseen: it fails at the
+    /// bound of the script's leeway, for as long as the script can be begun anew.
+    fn fence(&self) -> usize {
+        let may_stop = !self.terms.reads_only && !self.terms.allows_full && self.call.effects.count() == 0;
+        self.call.leeway.filter(|_| may_stop).map_or(MEMORY_MAX, |leeway| {
+            let room = leeway.bound().saturating_sub(self.held_bytes);
+            self.lua_bytes.saturating_add(room).min(MEMORY_MAX)
+        })
+    }
+
+    /// Tells that to the interpreter.
+    ///
+    /// # Errors
+    /// Never with an interpreter that has its memory from Rust.
+    pub fn fence_in(&self, lua: &Lua) -> mlua::Result<()> {
+        self.call.leeway.map_or(Ok(()), |_| lua.set_memory_limit(self.fence()).map(drop))
     }
 
     fn run(

@@ -23,6 +23,9 @@ pub trait Host {
     /// # Errors
     /// When there is none: the script is stopped.
     fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()>;
+
+    /// The interpreter has refused memory. If that was for `maxmemory`, the script is stopped.
+    fn ran_out(&self, lua: &Lua);
 }
 
 scoped_thread_local! {
@@ -43,7 +46,14 @@ pub fn room_for(lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
     if HOST.is_set() { HOST.with(|host| host.room_for(lua, outside, more)) } else { Ok(()) }
 }
 
-/// The same for a text that the host is making, and will copy into the interpreter.
+/// As [`Host::ran_out`].
+pub fn ran_out(lua: &Lua) {
+    if HOST.is_set() {
+        HOST.with(|host| host.ran_out(lua));
+    }
+}
+
+/// As [`room_for`], for a text that the host is making, and will copy into the interpreter.
 ///
 /// # Errors
 /// The same.

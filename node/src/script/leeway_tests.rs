@@ -79,3 +79,33 @@ fn one_that_doubles_a_string_is_stopped_a_step_behind_its_room() {
     let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
     assert!(asked < 8 * MB, "{asked}");
 }
+
+#[test]
+fn one_instruction_that_multiplies_what_it_holds_fails_at_its_bound_whoever_catches_that() {
+    let wide = format!("local s = string.rep('v', 2e5) return #({})", ["s"; 50].join(" .. "));
+    let by_callback = format!("('v'):gsub('v', function() {wide} end)");
+    for source in [
+        wide.clone(),
+        format!("pcall(function() {wide} end)"),
+        format!("xpcall(function() {wide} end, tostring)"),
+        format!("coroutine.resume(coroutine.create(function() {wide} end))"),
+        format!("coroutine.wrap(function() {wide} end)()"),
+        format!("pcall(function() {by_callback} end)"),
+        by_callback,
+        "local s, t = string.rep('v', 2e5), {} for i = 1, 50 do t[i] = s end table.concat(t)".to_owned(),
+    ] {
+        let mut bench = tight();
+        let before = bench.keyspace.memory_bytes();
+        let reply = eval(&mut bench, &source);
+        assert!(reply.starts_with("-OOM the script"), "{source}: {reply}");
+        let asked = bench.leeway.take().map_or(0, |leeway| leeway.most.get()) - before;
+        assert!(asked < 8 * MB, "{source}: it has held {asked} bytes");
+        assert_eq!(eval(&mut bench, &wide), ":10000000|");
+    }
+    assert_eq!(eval(&mut tight(), &format!("redis.call('set', '{{k}}n', 1) {wide}")), ":10000000|");
+}
+
+#[test]
+fn what_no_interpreter_could_hold_is_an_error_that_can_be_caught() {
+    assert_eq!(eval(&mut tight(), "return select(2, pcall(string.rep, 'v', 1e9))"), "$17|not enough memory|");
+}

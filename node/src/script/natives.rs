@@ -44,6 +44,12 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         Ok(())
     })?;
     host.raw_set("resumes", resumes)?;
+    let ran_out = collector::function(lua, |lua, ()| {
+        invoke::ran_out(lua);
+        Ok(())
+    })?;
+    host.raw_set("ran_out", ran_out)?;
+    host.raw_set("no_memory", raise::NO_MEMORY)?;
     let lower = |lua: &Lua, text: LuaString| lua.create_string(text.as_bytes().to_ascii_lowercase());
     host.raw_set("lower", collector::function(lua, lower)?)?;
     let is_name = |_: &Lua, text: LuaString| Ok(library::is_name(&text.as_bytes()));

@@ -95,10 +95,13 @@ end
 -- What a function that was called by one of the host's has raised, on its way through that.
 local thrown
 
--- An error of the host as Lua has errors: a text, or of a command a table with it.
+-- An error of the host as Lua has errors: a text, or of a command a table with it. Whatever is caught comes by here, so the
+-- host hears of a lack of memory.
 local function problem_of(problem)
+  if problem == host.no_memory then host.ran_out() end
   if type(problem) ~= "userdata" then return problem end
   local text, kind = host.raised(problem)
+  if kind == "memory" then host.ran_out() end
   if kind == "thrown" and thrown then
     local value = thrown[1]
     thrown = nil
@@ -144,7 +147,7 @@ local function handled(handler, ok, ...)
   local problem = ...
   for _ = 1, HANDLINGS_MAX do
     keep_telling()
-    if problem == "not enough memory" then return false, problem end
+    if problem == host.no_memory then return false, problem_of(problem) end
     ok, problem = pcall(handler, problem_of(problem))
     if ok then return false, problem end
   end
@@ -171,7 +174,7 @@ function base.loadstring(text, name)
   local chunk, problem = loadstring(text, name)
   if chunk then return chunk end
   keep_telling()
-  return nil, problem
+  return nil, problem_of(problem)
 end
 
 function base.load(piece, name)

@@ -7,6 +7,9 @@ use std::fmt;
 
 use mlua::{Error, Lua};
 
+/// What Lua says when memory is used up.
+pub const NO_MEMORY: &str = "not enough memory";
+
 /// An error of a function of the host.
 #[derive(Clone, Debug)]
 pub struct Raised {
@@ -23,6 +26,8 @@ pub enum Kind {
     Reply,
     /// Whatever a function of the script has raised that the host has called: the prelude has kept it.
     Thrown,
+    /// A text, of the interpreter that has refused memory.
+    Memory,
 }
 
 impl Kind {
@@ -33,6 +38,7 @@ impl Kind {
             Self::Text => "text",
             Self::Reply => "reply",
             Self::Thrown => "thrown",
+            Self::Memory => "memory",
         }
     }
 }
@@ -63,10 +69,10 @@ pub fn thrown() -> Error {
     Error::external(Raised { text: "an error of the script".to_owned(), kind: Kind::Thrown })
 }
 
-/// What Lua says when memory is used up.
+/// That of a text which no interpreter may hold.
 #[must_use]
 pub fn no_memory() -> Error {
-    plain("not enough memory")
+    plain(NO_MEMORY)
 }
 
 /// An argument that is not what a function takes, as Lua's own functions tell it: by the name that the script calls the
@@ -108,7 +114,7 @@ pub fn read(error: &Error) -> (String, Kind) {
             Some(raised) => (raised.text.clone(), raised.kind),
             None => (first_line(&cause.to_string()), Kind::Text),
         },
-        Error::MemoryError(text) => (text.clone(), Kind::Text),
+        Error::MemoryError(text) => (text.clone(), Kind::Memory),
         other => (first_line(&other.to_string()), Kind::Text),
     }
 }

@@ -22,6 +22,7 @@ use super::cache::{Digest, Kind, Scripts, hex};
 use super::functions::Kept;
 use super::header::Header;
 use super::host::{Commands, Terms};
+use super::invoke::Host;
 use super::library::{self, Function as FunctionOf, Library};
 use super::natives::natives;
 use super::reputation::Name;
@@ -344,8 +345,21 @@ impl Vm {
         [keys, arguments]: [&Args<'_>; 2],
     ) -> mlua::Result<(bool, Value)> {
         let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
-        let (keys, arguments) = make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?)))?;
-        invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))
+        commands.fence_in(&self.lua)?;
+        let tables = make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?)));
+        let outcome = tables.and_then(|(keys, arguments)| {
+            invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))
+        });
+        self.lua.set_memory_limit(MEMORY_MAX)?;
+        let has_run_out = match &outcome {
+            Ok((false, Value::String(problem))) => *problem == raise::NO_MEMORY,
+            Ok(_) => false,
+            Err(error) => raise::read(error).1 == raise::Kind::Memory,
+        };
+        if has_run_out {
+            commands.ran_out(&self.lua);
+        }
+        outcome
     }
 
     /// Writes the value as the reply; else the text for what stopped the script, with its name and the place in it.
@@ -386,9 +400,9 @@ pub(super) fn make<R>(lua: &Lua, size: usize, work: impl FnOnce() -> mlua::Resul
     if size > SMALL_BYTES_MAX || lua.used_memory() > MEMORY_KEPT {
         return work();
     }
-    lua.set_memory_limit(0)?;
+    let limit = lua.set_memory_limit(0)?;
     let made = work();
-    lua.set_memory_limit(MEMORY_MAX)?;
+    lua.set_memory_limit(limit)?;
     made
 }
 

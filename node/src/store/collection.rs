@@ -155,7 +155,17 @@ impl<'a> Change<'a> {
         )
     }
 
-    /// The member that it removes. That is only looked for, so nobody copies it.
+    /// The member, field or item that it removes. That is only looked for, so nobody copies it.
+    #[must_use]
+    pub fn sought(self) -> Option<Item<'a>> {
+        match self {
+            Self::Hash(HashChange::Delete { field: name })
+            | Self::List(ListChange::RemoveEqual { item: name, .. }) => Some(Item::Plain(name)),
+            _ => self.removed_member(),
+        }
+    }
+
+    /// The same, if it is a member of a set or a sorted set.
     #[must_use]
     pub fn removed_member(self) -> Option<Item<'a>> {
         match self {

@@ -180,3 +180,56 @@ fn where_no_key_may_go_a_script_that_does_not_fit_writes_nothing() {
         assert_eq!(eval(&mut client, MAKING, "made").integer(), Some(VALUE_BYTES), "{policy}");
     }
 }
+
+#[test]
+fn a_script_that_multiplies_what_it_holds_in_one_step_keeps_within_the_tenth() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    let wide = |times| format!("local s = string.rep('v', 5e5) return #({})", vec!["s"; times].join(" .. "));
+    let joined =
+        "local s, t = string.rep('v', 5e5), {} for i = 1, 40 do t[i] = s end return #table.concat(t)";
+    for (source, bytes) in [
+        (wide(60), Some(30_000_000)),
+        (joined.to_owned(), Some(20_000_000)),
+        (wide(150), None),
+        ("local s = 'v' while true do s = s .. s end".to_owned(), None),
+    ] {
+        fill_with_long_values(&mut client);
+        let reply = eval(&mut client, &source, "k");
+        assert_eq!(reply.integer(), bytes, "{source}: {reply:?}");
+        assert_within_the_tenth(&cluster, 0);
+    }
+}
+
+#[test]
+fn room_is_made_for_the_pending_entries_of_one_read_also_at_the_copy() {
+    const ENTRIES: usize = 300_000;
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2", "--request-timeout", "30s"]);
+    let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "volatile-lru"));
+    let key = cluster.key_of("stream", 0);
+    for _ in 0..ENTRIES / 10_000 {
+        let source = "for i = 1, 1e4 do redis.call('XADD', KEYS[1], '*', 'f', 1) end return 1";
+        assert_eq!(eval(&mut client, source, &key).integer(), Some(1));
+    }
+    assert!(run(&mut client, &format!("XGROUP CREATE {key} g 0"), 0).is_ok());
+    for number in 0..280 {
+        assert!(run(&mut client, &format!("SET {number} V EX 900"), 1 << 20).is_ok());
+    }
+    let read = run(&mut client, &format!("XREADGROUP GROUP g c BLOCK 0 STREAMS {key} >"), 0);
+    assert_eq!(read.items()[0].items()[1].items().len(), ENTRIES);
+    (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+}
+
+#[test]
+fn a_script_that_begins_to_write_on_the_only_worker_makes_its_room_itself() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2", "--threads", "1"]);
+    let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "allkeys-lru"));
+    fill_with_long_values(&mut client);
+    let source =
+        "for i = 1, ARGV[1] / 1024 do redis.call('RPUSH', KEYS[1], string.rep('v', 1000)) end return 1";
+    assert_eq!(eval(&mut client, source, "list").integer(), Some(1));
+    (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+}

@@ -131,12 +131,13 @@ pub fn hpexpireat(call: &mut Call<'_>) {
 }
 
 fn set_deadlines(call: &mut Call<'_>, unit_ms: u64, base_ms: u64, command: &str) -> Result<(), Stop> {
-    call.read_collection::<Hash>(call.place(1))?;
+    let fields = call.read_collection::<Hash>(call.place(1))?.map_or(0, |hash| hash.len());
     let deadline = moment(call.arg(2), unit_ms, base_ms, command)?;
     let conditions = Conditions::of_field(call.arg(3));
     let at = if conditions.is_some() { 4 } else { 3 };
     let first = fields_at(call, at, "ERR Parameter `numFields` should be greater than 0")?;
     let conditions = conditions.unwrap_or_default();
+    call.room_for_deadlines(Some(deadline), call.args.iter().skip(first).take(fields))?;
     each_field(call, first, "hexpire", |call, place, name| {
         let (answer, step) = match deadline_of(call, place, name)? {
             None => (NO_FIELD, Step::Nothing),

@@ -42,7 +42,7 @@ pub fn hgetdel(call: &mut Call<'_>) {
 /// another deadline, or none.
 pub fn hgetex(call: &mut Call<'_>) {
     call.answer(|call| {
-        call.read_collection::<Hash>(call.place(1))?;
+        let fields = call.read_collection::<Hash>(call.place(1))?.map_or(0, |hash| hash.len());
         let word = call.arg(2);
         let (wanted, at) = if let Some((unit_ms, base_ms)) = unit_of(word, call.now_ms) {
             (Some(Some(moment(call.arg(3), unit_ms, base_ms, "hgetex")?)), 4)
@@ -52,6 +52,7 @@ pub fn hgetex(call: &mut Call<'_>) {
             (None, 2)
         };
         let first = fields_at(call, at, COUNT_OF_NONE)?;
+        call.room_for_deadlines(wanted.flatten(), call.args.iter().skip(first).take(fields))?;
         let event = if wanted == Some(None) { "hpersist" } else { "hexpire" };
         each_field(call, first, event, |call, place, name| {
             let old = reply_value(call, place, name)?;
@@ -140,6 +141,7 @@ pub fn hsetex(call: &mut Call<'_>) {
             call.reply.integer(0);
             return Ok(());
         }
+        call.room_for_deadlines(options.deadline_ms, pairs().map(|(field, _)| field))?;
         let (mut has_deadline, mut is_deleted) = (false, false);
         for (field, value) in pairs() {
             let old = deadline_of(call, place, field)?.flatten();

@@ -9,6 +9,7 @@ use korum_protocol::command::CommandId;
 use super::{Cost, Prospect};
 use crate::command::args::is;
 use crate::command::growth::end_of;
+use crate::store::xstream::ID_BYTES;
 use crate::store::{MEMBER_BYTES, ValueRef};
 
 /// So many keys of a command are named: an eviction compares each of them with all of their partition's.
@@ -47,6 +48,8 @@ impl Prospect<'_> {
             Rename | RenameNx | Move | Copy if !self.reach.covers_other_keys() && !self.is_string(1) => {
                 carried * self.source_bytes(1)
             }
+            // Their ids are gathered, and stand in the effect and its frame.
+            XAck | XDel => (1 + carried) * ID_BYTES * args.len(),
             Append | SetRange | SetBit | BitField => {
                 self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(id, args, len))
             }

@@ -2,9 +2,11 @@
 //!
 //! For: `XCLAIM`, `XAUTOCLAIM`.
 
+use std::collections::HashSet;
+
 use bytes::BytesMut;
 use korum_protocol::limits::BULK_BYTES_MAX;
-use korum_protocol::resp::ReplyWriter;
+use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use super::{again, change, group_again, ids, no_group, quoted, reply_entry, reply_id, see};
 use crate::command::args::is;
@@ -71,6 +73,51 @@ impl Claim {
         claim.time_ms = u64::try_from(time).ok().filter(|time| *time <= call.now_ms).unwrap_or(call.now_ms);
         Ok(claim)
     }
+
+    /// Finds the entries that may be claimed, and writes them.
+    fn take(&self, stream: &Stream, group: &[u8], now_ms: u64, version: ProtocolVersion) -> Taken {
+        let (mut taken, mut seen, group) = (Taken::default(), HashSet::new(), stream.group(group));
+        let is_idle =
+            |since: u64| self.min_idle_ms == 0 || now_ms.wrapping_sub(since) as i64 >= self.min_idle_ms;
+        for &id in &self.ids {
+            // An id that is given again and again must not make an answer without bound.
+            if taken.body.len() > BULK_BYTES_MAX {
+                break;
+            }
+            let stored = || Some(group?.pending_entry(id)?.delivered_ms);
+            let delivered_ms = if seen.contains(&id) { Some(self.time_ms) } else { stored() };
+            let Some(entry) = stream.get(id) else {
+                taken.deleted.extend(delivered_ms.map(|_| id.to_bytes()));
+                continue;
+            };
+            match delivered_ms {
+                Some(since) if is_idle(since) => taken.pending.push(id.to_bytes()),
+                None if self.force => taken.forced.push(id.to_bytes()),
+                _ => continue,
+            }
+            seen.insert(id);
+            let reply = &mut ReplyWriter::new(&mut taken.body, version);
+            if self.just_id { reply_id(reply, id) } else { reply_entry(reply, entry) }
+        }
+        taken
+    }
+
+    /// How often an entry was delivered afterwards; `counted` if no option says otherwise.
+    fn deliveries(&self, counted: Deliveries) -> Deliveries {
+        self.retry_count.map_or(if self.just_id { Deliveries::Same } else { counted }, Deliveries::Set)
+    }
+}
+
+/// What `XCLAIM` came upon; an id stands here as often as it was claimed.
+#[derive(Default)]
+struct Taken {
+    /// Not pending so far.
+    forced: Vec<[u8; 16]>,
+    pending: Vec<[u8; 16]>,
+    /// Pending, and not in the stream any more: nobody needs to acknowledge them.
+    deleted: Vec<[u8; 16]>,
+    /// The items of the answer.
+    body: BytesMut,
 }
 
 /// `XCLAIM key group consumer min-idle-time id … [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]`
@@ -82,68 +129,32 @@ pub fn xclaim(call: &mut Call<'_>) {
         let (last_id, entries_read) =
             found.map(|group| (group.last_id, group.entries_read)).ok_or_else(|| no_group(key, group))?;
         let claim = Claim::parse(call)?;
+        let stream = again(call, place).ok_or_else(|| no_group(key, group))?;
+        let Taken { forced, pending, deleted, body } =
+            claim.take(stream, group, call.now_ms, call.reply.version());
+        let claimed = forced.len() + pending.len();
+        call.room_for_records(claimed)?;
         if claim.last_id > last_id {
             change(call, place, StreamChange::SetGroup { group, last_id: claim.last_id, entries_read });
         }
         see(call, place, group, consumer, false);
-        let (mut body, mut claimed) = (BytesMut::new(), 0);
-        for &id in &claim.ids {
-            // An id that is given again and again must not make an answer without bound.
-            if body.len() > BULK_BYTES_MAX {
-                break;
+        if !deleted.is_empty() {
+            change(call, place, StreamChange::Acknowledge { group, ids: Ids::new(&deleted) });
+        }
+        // In Redis a forced one begins with one delivery, and is counted once more.
+        for (ids, counted) in [(&forced, Deliveries::Set(2)), (&pending, Deliveries::More)] {
+            if !ids.is_empty() {
+                let (time_ms, deliveries, ids) = (claim.time_ms, claim.deliveries(counted), Ids::new(ids));
+                change(call, place, StreamChange::Deliver { group, consumer, time_ms, deliveries, ids });
             }
-            claimed += usize::from(claim_one(call, place, &claim, id, &mut body));
         }
         if claimed > 0 {
             see(call, place, group, consumer, true);
         }
         call.reply.array(claimed);
-        call.reply.raw(&body);
+        call.reply.raw_held(body.freeze());
         Ok(())
     });
-}
-
-/// Claims an entry if it may be claimed, and writes it; whether it was.
-fn claim_one(
-    call: &mut Call<'_>,
-    place: Place<'_>,
-    claim: &Claim,
-    id: StreamId,
-    body: &mut BytesMut,
-) -> bool {
-    let (group, consumer, now_ms) = (call.arg(2), call.arg(3), call.now_ms);
-    let Some(stream) = again(call, place) else { return false };
-    let pending = stream.group(group).and_then(|group| group.pending_entry(id));
-    let (is_new, idle) =
-        pending.map_or((true, i64::MAX), |pending| (false, now_ms.wrapping_sub(pending.delivered_ms) as i64));
-    let bytes = [id.to_bytes()];
-    let ids = Ids::new(&bytes);
-    let Some(entry) = stream.get(id) else {
-        // It was deleted, and nobody needs to acknowledge it any more.
-        if !is_new {
-            change(call, place, StreamChange::Acknowledge { group, ids });
-        }
-        return false;
-    };
-    if (is_new && !claim.force) || (!is_new && claim.min_idle_ms > 0 && idle < claim.min_idle_ms) {
-        return false;
-    }
-    let reply = &mut ReplyWriter::new(body, call.reply.version());
-    if claim.just_id {
-        reply_id(reply, id)
-    } else {
-        reply_entry(reply, entry)
-    }
-    let deliveries = match claim.retry_count {
-        Some(count) => Deliveries::Set(count),
-        None if claim.just_id => Deliveries::Same,
-        // In Redis it begins with one and is counted once more.
-        None if is_new => Deliveries::Set(2),
-        None => Deliveries::More,
-    };
-    let time_ms = claim.time_ms;
-    change(call, place, StreamChange::Deliver { group, consumer, time_ms, deliveries, ids });
-    true
 }
 
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
@@ -174,6 +185,7 @@ pub fn xautoclaim(call: &mut Call<'_>) {
             return Err(no_group(key, group));
         }
         let found = idle_entries(call, place, start, min_idle_ms, count as u64);
+        call.room_for_records(found.claimed.len())?;
         let now_ms = call.now_ms;
         let is_active = !found.claimed.is_empty();
         see(call, place, group, consumer, is_active);

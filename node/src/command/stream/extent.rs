@@ -58,7 +58,7 @@ fn pending(group: Option<&Group>, consumer: Option<&[u8]>) -> usize {
 
 /// What is read from an id on.
 fn read(request: &Request<'_>, id: &[u8], stream: &Stream) -> Option<usize> {
-    let limit = if request.count == 0 { usize::MAX } else { request.count };
+    let limit = request.most();
     let after = match request.group {
         Some((group, _)) if id == b">" => stream.group(group)?.last_id,
         Some((group, consumer)) => return Some(pending(stream.group(group), Some(consumer)).min(limit)),

@@ -122,6 +122,22 @@ impl<'a> Request<'a> {
         Ok(places)
     }
 
+    /// How many entries of a stream will be given to the consumer and be pending: at most, and not many more.
+    fn delivered(&self, stream: &Stream, from: Start) -> Option<usize> {
+        let (group, consumer) = self.group?;
+        let (group, most) = (stream.group(group)?, self.most());
+        Some(match from {
+            Start::New if self.no_ack => 0,
+            Start::New => stream.most_between(group.last_id, StreamId::MAX, most),
+            Start::After(after) => group.consumer(consumer)?.pending_from(after).take(most).count(),
+        })
+    }
+
+    /// The most that is read of one stream.
+    pub(super) fn most(&self) -> usize {
+        if self.count == 0 { usize::MAX } else { self.count }
+    }
+
     fn start(&self, id: &[u8], top: StreamId) -> Result<Start, Stop> {
         match (id, self.group.is_some()) {
             (b"$", false) => Ok(Start::After(top)),
@@ -203,7 +219,12 @@ pub fn xreadgroup(call: &mut Call<'_>) {
     call.answer(|call| {
         let request = Request::parse(&call.args, true)?;
         let mut answer = Answer::new(call.reply.version());
-        for (place, from) in request.places(call)? {
+        let places = request.places(call)?;
+        if call.leeway.is_some() {
+            let delivered = |&(place, from)| request.delivered(again(call, place)?, from);
+            call.room_for_records(places.iter().filter_map(delivered).sum())?;
+        }
+        for (place, from) in places {
             if answer.is_full() {
                 break;
             }
@@ -226,8 +247,7 @@ fn read_new(call: &mut Call<'_>, place: Place<'_>, request: &Request<'_>, answer
     let mut given = Vec::new();
     if let Some(start) = last_id.next().filter(|start| *start <= stream.top_id()) {
         let entries = stream.range(start, StreamId::MAX);
-        let most = if request.count == 0 { usize::MAX } else { request.count };
-        for entry in entries.clone().take(most) {
+        for entry in entries.clone().take(request.most()) {
             entries_read = match entries_read {
                 Some(read) if !stream.has_gaps_from(entry.id) => Some(read.wrapping_add(1)),
                 _ if stream.entries_added() > 0 => stream.entries_until(entry.id),
@@ -265,10 +285,9 @@ fn read_history(
     let Some((name, consumer)) = request.group else { return };
     let Some(stream) = again(call, place) else { return };
     let found = stream.group(name).and_then(|group| group.consumer(consumer));
-    let most = if request.count == 0 { usize::MAX } else { request.count };
     let start = after.next().unwrap_or(StreamId::MAX);
     let pending: Vec<_> =
-        found.into_iter().flat_map(|consumer| consumer.pending_from(start)).take(most).collect();
+        found.into_iter().flat_map(|consumer| consumer.pending_from(start)).take(request.most()).collect();
     let mut reply = answer.open(place.name());
     reply.array(pending.len());
     let mut given = Vec::new();

@@ -374,3 +374,27 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_claim_of_many_entries_names_group_and_consumer_once() {
+    let (mut bench, name) = (Bench::new(), "c".repeat(1000));
+    (1..=1000).for_each(|id| drop(bench.words(&format!("xadd s {id} f v"))));
+    bench.words("xgroup create s g 0");
+    bench.words("xreadgroup group g a count 600 streams s >");
+    bench.words("xdel s 1 2");
+    let ids: String = (1..=1000).map(|id| format!(" {id}")).collect();
+    assert!(bench.words(&format!("xclaim s g {name} 0{ids} force")).starts_with("*998|"));
+    assert!(bench.told < 25_000, "{}", bench.told);
+}
+
+#[test]
+fn an_id_that_is_claimed_twice_is_met_as_the_first_time_left_it() {
+    Bench::new().expect(&[
+        ("xadd s 1 f v", "$3|1-0|"),
+        ("xgroup create s g 0", "+OK|"),
+        ("xclaim s g a 5 1 1 force justid", "*1|$3|1-0|"),
+        ("xack s g 1", ":1|"),
+        ("xclaim s g a 5 1 1 force idle 5", "*2|*2|$3|1-0|*2|$1|f|$1|v|*2|$3|1-0|*2|$1|f|$1|v|"),
+        ("xpending s g - + 1", "*1|*4|$3|1-0|$1|a|:5|:3|"),
+    ]);
+}

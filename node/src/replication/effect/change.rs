@@ -64,7 +64,7 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl Fn
         }
         Change::Hash(HashChange::Delete { field }) => {
             out.put_u8(HASH_DELETE);
-            put_bytes(out, field);
+            put_item(out, field);
         }
         Change::Hash(HashChange::Deadline { field, deadline_ms }) => {
             out.put_u8(if deadline_ms.is_some() { HASH_DEADLINE } else { HASH_PERSIST });
@@ -95,7 +95,7 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl Fn
 
 /// The same, where an item that is held is not copied, nor is what `source` keeps.
 pub(super) fn put_held(out: &mut Rope, change: &Change<'_>, source: &Source) {
-    let hold = |string: &[u8]| match change.long_item().or(change.removed_member()) {
+    let hold = |string: &[u8]| match change.long_item().or(change.sought()) {
         Some(Item::Held(held)) => Some(held.clone()),
         Some(Item::Plain(_)) | None => source.kept(string),
     };
@@ -150,7 +150,7 @@ fn put_list(out: &mut BytesMut, change: &ListChange<'_>, put_item: impl FnOnce(&
         }
         ListChange::RemoveEqual { item, limit, from_back } => {
             out.put_u8(if from_back { LIST_REMOVE_FROM_BACK } else { LIST_REMOVE_FROM_FRONT });
-            put_bytes(out, item);
+            put_item(out, item);
             put_varint(out, limit as u64);
         }
     }

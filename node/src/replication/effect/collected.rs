@@ -214,16 +214,10 @@ impl Effects {
         self.push_step(place, CHANGE, |out| change::put_held(out, &change, source));
     }
 
-    /// Is a member that is removed to be named? If not, [`Self::removed`] tells of it and of those that follow.
-    #[must_use]
-    pub fn takes_name(&self, member: &[u8]) -> bool {
-        self.spells_out(member.len())
-    }
-
     /// Is a single member, of which a command has the name, better told by where it stands?
     #[must_use]
     pub fn spares_name(&self, member: &[u8]) -> bool {
-        self.recording && member.len() > SHORT_NAME_BYTES && !self.takes_name(member)
+        self.recording && member.len() > SHORT_NAME_BYTES && !self.spells_out(member.len())
     }
 
     /// These members are gone. A copy takes that for lengthy, however few they are.
@@ -311,9 +305,11 @@ impl Effects {
         self.series = Some(series);
     }
 
-    /// Is one more effect spelled out, which has a name of so many bytes?
+    /// Is one more effect spelled out, which has a name of so many bytes? If not, [`Self::removed`] tells of a member that
+    /// goes, and of those that follow.
+    #[must_use]
     #[inline]
-    fn spells_out(&self, bytes: usize) -> bool {
+    pub fn spells_out(&self, bytes: usize) -> bool {
         self.reach == Reach::Nothing || self.count() < MANY_ITEMS && self.rope.len() + bytes < MANY_BYTES
     }
 }

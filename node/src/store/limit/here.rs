@@ -132,6 +132,13 @@ impl Here {
         Room::Later
     }
 
+    /// For who cannot wait for the task: one bounded step, with this node's own keys, whatever their share.
+    /// True if some have gone.
+    pub(super) fn pay_excess(&self, node: &Node) -> bool {
+        let due = node.policy().zip(node.excess(0));
+        due.is_some_and(|(policy, excess)| self.lock().evictor.pay(node, policy, excess.bytes) > 0)
+    }
+
     /// Has the task look at once whether room is missing.
     pub(super) fn ask(&self) {
         self.asked.notify_one();

@@ -4,7 +4,8 @@
 //! Not here: what is known beforehand (`scratch`) or guessed (`surplus`), what commands tell (`command`, `script::host`).
 //!
 //! When keys have to go for it the first time, it is given up, and begun anew behind that. Later, or once it has written,
-//! it waits under its partition's lock, where only keys of other partitions can go; a worker cannot wait at all.
+//! it waits under its partition's lock, where only keys of other partitions can go; a worker cannot wait, and evicts itself.
+//! One that cannot tell of each step, as Lua, is kept within a bound instead, and begun anew with more if it meets that.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -23,6 +24,10 @@ const WAIT_MAX: Duration = Duration::from_millis(2500);
 const COMMITTED_PART: usize = 8;
 /// So much is not worth asking for under any limit, bytes: what a usual script leaves to the collector is less.
 const STEP_BYTES_MIN: usize = 1 << 20;
+/// So many such steps lie between the room that a command has and its bound.
+const BOUND_STEPS: usize = 4;
+/// One that has met its bound gets so many times as much: to double a string, Lua holds it five times and has asked for two.
+const OVERRUN_TIMES: usize = 3;
 
 /// Where a command that runs gets more memory.
 pub trait Leeway {
@@ -31,6 +36,12 @@ pub trait Leeway {
     /// # Errors
     /// When the command has to end without writing; from then on always.
     fn grant(&self, want: Want) -> Result<Duration, Denied>;
+
+    /// The most that it may hold without telling, bytes; as [`Want::held`]. It moves with what is granted.
+    fn bound(&self) -> usize;
+
+    /// It has met that bound, and ends without writing: there is a denial from now on.
+    fn overrun(&self);
 
     /// That error, if there was one. Nothing more of the command may run then.
     fn denial(&self) -> Option<Denied>;
@@ -72,8 +83,8 @@ pub enum Attempt {
     Quick,
     /// On a thread that may wait.
     Lengthy,
-    /// The same, behind [`Denied::Later`].
-    Second,
+    /// The same, behind [`Denied::Later`]: so many bytes were asked for it in all.
+    Again(usize),
 }
 
 /// The leeway of one command under a memory limit. What it was granted counts against the limit until this is dropped.
@@ -96,6 +107,8 @@ struct Granted<'n> {
     /// Once it has stood in line: its turn, if that has come.
     turn: Option<Option<MutexGuard<'n, ()>>>,
     waited: Duration,
+    /// What it may take unseen, once that was asked.
+    unseen: Option<usize>,
 }
 
 impl<'n> Stretch<'n> {
@@ -104,6 +117,19 @@ impl<'n> Stretch<'n> {
     #[inline]
     pub fn new(node: &'n Node, foreseen: usize, attempt: Attempt) -> Self {
         Self { node, foreseen, attempt, denial: Cell::new(None), granted: RefCell::default() }
+    }
+
+    /// So many bytes are not asked for.
+    fn step(&self) -> usize {
+        ((self.node.live.maxmemory() / FREE_PART) as usize).max(STEP_BYTES_MIN)
+    }
+
+    /// Its bound, beyond what was foreseen.
+    fn unseen(&self) -> usize {
+        let granted = &mut *self.granted.borrow_mut();
+        let own = granted.coming.as_ref().map_or(0, Coming::bytes);
+        let room = || own.max(self.node.spare_beside(own) as usize) + BOUND_STEPS * self.step();
+        *granted.unseen.get_or_insert_with(room)
     }
 
     /// Grants `all` bytes beyond what was foreseen.
@@ -120,7 +146,7 @@ impl<'n> Stretch<'n> {
         // Else each key that goes for it would let another one go.
         let most = if want.goes_on { most } else { *granted.most.get_or_insert(most) };
         if is_tight && !want.goes_on {
-            if evicts && self.attempt != Attempt::Second {
+            if evicts && !matches!(self.attempt, Attempt::Again(_)) {
                 return Err(if all > most { Denied::NoRoom } else { Denied::Later(all) });
             }
             // Keys that have gone for it shall not have gone in vain: then it gets what can be had, until it holds that.
@@ -134,7 +160,9 @@ impl<'n> Stretch<'n> {
             }
         }
         coming.set(all.min(most));
-        if evicts && self.attempt != Attempt::Quick && all <= most {
+        if evicts && self.attempt == Attempt::Quick {
+            while node.clock().now().since(began) < patience && node.limit.here.pay_excess(node) {}
+        } else if evicts && all <= most {
             let turn = || node.limit.stretches.turn.try_lock().ok();
             granted.turn.get_or_insert_with(|| {
                 std::iter::repeat_with(turn).find(|turn| turn.is_some() || !waits_on(TURN_WAIT)).flatten()
@@ -145,7 +173,7 @@ impl<'n> Stretch<'n> {
             {}
         }
         let waited = node.clock().now().since(began);
-        (granted.bytes, granted.waited) = (all, granted.waited + waited);
+        (granted.bytes, granted.waited, granted.unseen) = (all, granted.waited + waited, None);
         Ok(waited)
     }
 }
@@ -153,13 +181,27 @@ impl<'n> Stretch<'n> {
 impl Leeway for Stretch<'_> {
     fn grant(&self, want: Want) -> Result<Duration, Denied> {
         self.denial().map_or(Ok(()), Err)?;
-        let step = ((self.node.live.maxmemory() / FREE_PART) as usize).max(STEP_BYTES_MIN);
         let all = (want.held + want.more).saturating_sub(self.foreseen);
         let granted = &mut *self.granted.borrow_mut();
-        if all <= granted.bytes + step {
+        if all <= granted.bytes + self.step() {
             return Ok(Duration::ZERO);
         }
         self.extend(granted, all, want).inspect_err(|&denial| self.denial.set(Some(denial)))
+    }
+
+    fn bound(&self) -> usize {
+        self.foreseen.saturating_add(self.unseen())
+    }
+
+    fn overrun(&self) {
+        let asked = if let Attempt::Again(asked) = self.attempt { asked } else { 0 };
+        let (had, most) = (asked + self.unseen(), scratch::most_evicted(self.node));
+        let denial = if self.node.policy().is_some() && had < most {
+            Denied::Later((OVERRUN_TIMES * had).min(most) - asked)
+        } else {
+            Denied::NoRoom
+        };
+        self.denial.set(self.denial().or(Some(denial)));
     }
 
     fn denial(&self) -> Option<Denied> {

@@ -129,7 +129,12 @@ fn is_free(node: &Node, bytes: usize) -> bool {
 
 /// What one write may take where keys may go, bytes.
 pub(super) fn most(node: &Node) -> usize {
-    node.spare_beside(0).max(node.room_for_data() / ROOM_PART) as usize
+    (node.spare_beside(0) as usize).max(most_evicted(node))
+}
+
+/// The same in a full node.
+pub(super) fn most_evicted(node: &Node) -> usize {
+    (node.room_for_data() / ROOM_PART) as usize
 }
 
 pub(super) async fn wait_for_turn(turn: &Arc<Mutex<()>>) -> Option<OwnedMutexGuard<()>> {
