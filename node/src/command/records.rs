@@ -10,7 +10,7 @@ use super::{Call, Stop};
 
 const NO_ROOM: &str = "OOM there is no room under 'maxmemory' for so many pending entries or deadlines of fields; nothing was changed: ask for fewer at a time";
 /// What one takes in its trees, bytes.
-const RECORD_BYTES: usize = 128;
+pub const RECORD_BYTES: usize = 128;
 /// As much again is for its name in the answer, the effect and the frame of that. Where keys have to go for it, copies
 /// are asked for half of it all.
 const TIMES: usize = 2;

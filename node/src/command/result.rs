@@ -52,6 +52,14 @@ mod tests {
     use crate::command::testing::{Bench, Within};
     use crate::store::limit::OUT_OF_MEMORY;
 
+    #[test]
+    fn bits_that_are_combined_need_room() {
+        let mut bench = Bench::new();
+        bench.words("setrange a 1000000 v");
+        bench.leeway = Some(Within::new(bench.keyspace.memory_bytes() + 500_000));
+        bench.expect(&[("bitop not b a", &format!("-{OUT_OF_MEMORY}|")), ("exists b", ":0|")]);
+    }
+
     /// A payload of this beginning and a compressed string of `1 + 264 * runs` bytes.
     fn compressed(head: &[u8], runs: usize) -> Vec<u8> {
         let (mut out, body) =

@@ -258,6 +258,7 @@ impl Batch {
                 keyspace: &mut partition.keyspace,
                 now_ms: self.means.now_ms,
                 allowance: allowance(node),
+                leeway,
                 random: &mut self.means.random,
                 effects: &mut self.effects,
                 looks: &mut self.means.looks,

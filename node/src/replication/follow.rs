@@ -34,7 +34,7 @@ use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
 use crate::store::limit::{Arrivals, BRIM_LOOK, Coming, Inlet, Scratch};
 use crate::store::row::AT_ONCE;
-use crate::store::{Garbage, MEMBER_BYTES, Partition, Source, Store, near};
+use crate::store::{Garbage, Partition, Source, Store, near};
 
 /// Short items take up to about so many times as much in the store as in a message.
 pub const STORED_TIMES: usize = 2;
@@ -282,13 +282,13 @@ async fn apply_frame(
         let is_large = before - input.len() > PIECE_BYTES;
         let mut _scratch = Scratch::default();
         if is_large {
-            let Strings { kept, removed_bytes, members } = replica::strings(&message);
+            let Strings { kept, removed_bytes, index_bytes } = replica::strings(&message);
             let ranges: Vec<_> = kept
                 .into_iter()
                 .filter_map(|string| source.position(string).map(|at| at..at + string.len()))
                 .collect();
             if !ranges.iter().any(|range| Source::shares(range.len(), body.len())) {
-                let stored = STORED_TIMES * (before - input.len() - removed_bytes) + MEMBER_BYTES * members;
+                let stored = STORED_TIMES * (before - input.len() - removed_bytes) + index_bytes;
                 _scratch = Scratch::without_turn(node, stored).await;
             }
             // A member that moves is copied when it has left its old room.

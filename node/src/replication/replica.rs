@@ -12,12 +12,13 @@ use super::effect::{Effect, EffectError};
 use super::history::History;
 use super::message::{AHEAD_MAX, Body, Message};
 use crate::command::list::has_near;
+use crate::command::records::RECORD_BYTES;
 use crate::command::{LENGTHY, search_nanos};
 use crate::env::mistake::{Mistake, makes};
 use crate::store::xstream::StreamChange;
 use crate::store::{
-    Change, Garbage, HashPosition, HashRange, Item, Keyspace, ListChange, Partition, Role, Source, StringRef,
-    ValueRef,
+    Change, Garbage, HashPosition, HashRange, Item, Keyspace, ListChange, MEMBER_BYTES, Partition, Role,
+    Source, StringRef, ValueRef,
 };
 
 /// So many effects of one command may take milliseconds.
@@ -189,8 +190,8 @@ pub struct Strings<'a> {
     pub kept: Vec<&'a [u8]>,
     /// Bytes of members, fields and items that are removed, of which nothing is stored.
     pub removed_bytes: usize,
-    /// How many members and fields may be new, each of which needs a place in an index.
-    pub members: usize,
+    /// Bytes of the places in indexes that new members, fields, pending entries and deadlines may need.
+    pub index_bytes: usize,
 }
 
 /// The strings of the effects in a message, as far as they can be read.
@@ -215,7 +216,8 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
             Effect::Change { change, .. } => {
                 strings.kept.extend(change.long_item().map(Item::bytes));
                 strings.removed_bytes += change.sought().map_or(0, |name| name.len());
-                strings.members += usize::from(change.brings_member());
+                strings.index_bytes +=
+                    MEMBER_BYTES * usize::from(change.brings_member()) + RECORD_BYTES * change.records();
             }
             _ => {}
         }

@@ -155,7 +155,13 @@ fn log(words: &MultiValue) -> mlua::Result<()> {
 
 /// The words of a script as one text, short enough for the log.
 fn log_text(words: impl Iterator<Item = String>) -> String {
-    let mut text = words.collect::<Vec<_>>().join(" ");
+    let mut bytes = 0;
+    let shown = words.take_while(|word| {
+        let before = bytes;
+        bytes += word.len() + 1;
+        before <= LOG_BYTES_MAX
+    });
+    let mut text = shown.collect::<Vec<_>>().join(" ");
     text.truncate(text.floor_char_boundary(LOG_BYTES_MAX));
     text
 }
@@ -206,6 +212,7 @@ mod tests {
         assert_eq!(log_text(["two".to_owned(), "words".to_owned()].into_iter()), "two words");
         let text = log_text(["x".to_owned(), "\u{e4}".repeat(1_000_000)].into_iter());
         assert_eq!(text.len(), LOG_BYTES_MAX);
+        assert_eq!(log_text(std::iter::repeat("word".to_owned())).len(), LOG_BYTES_MAX);
         let text = log_text(std::iter::once("\u{20ac}".repeat(1_000_000)));
         assert_eq!(text.len(), LOG_BYTES_MAX / 3 * 3);
     }

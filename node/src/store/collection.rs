@@ -155,6 +155,16 @@ impl<'a> Change<'a> {
         )
     }
 
+    /// How many pending entries, or deadlines of fields, it may make.
+    #[must_use]
+    pub fn records(self) -> usize {
+        match self {
+            Self::Stream(StreamChange::Deliver { ids, .. }) => ids.len(),
+            Self::Hash(HashChange::Deadline { deadline_ms: Some(_), .. }) => 1,
+            _ => 0,
+        }
+    }
+
     /// The member, field or item that it removes. That is only looked for, so nobody copies it.
     #[must_use]
     pub fn sought(self) -> Option<Item<'a>> {

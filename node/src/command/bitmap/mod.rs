@@ -225,6 +225,7 @@ pub fn bitop(call: &mut Call<'_>) {
         }
         let target = call.place(2);
         let length = lengths.iter().copied().max().unwrap_or(0);
+        call.room_for(length)?;
         let mut result = Vec::with_capacity(length);
         for index in 3..call.args.len() {
             let string = call.read_string(call.place(index))?;

@@ -28,6 +28,7 @@ use crate::replication::effect::{Effect, Effects};
 use crate::replication::primary::{Primary, Waits};
 use crate::script::Scripts;
 use crate::store::keyspace::Place;
+use crate::store::limit::Leeway;
 use crate::store::served::Token;
 use crate::store::waiting::{Ticket, Wanted};
 use crate::store::{HashPosition, Keyspace, Source};
@@ -262,6 +263,8 @@ pub struct Ground<'a> {
     pub now_ms: u64,
     /// How long the answer of each may be.
     pub allowance: Allowance,
+    /// That of the write that has served them; since it has written, nothing is denied.
+    pub leeway: Option<&'a dyn Leeway>,
     /// The worker's source of chance.
     pub random: &'a mut Random,
     /// Where what they change is recorded, behind what served them.
@@ -360,7 +363,7 @@ impl Waiter {
                 now_ms: ground.now_ms,
                 is_full: false,
                 growth_max: u64::MAX,
-                leeway: None,
+                leeway: ground.leeway,
                 allowance: ground.allowance,
                 random: &mut *ground.random,
                 effects: &mut *ground.effects,

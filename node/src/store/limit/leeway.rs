@@ -87,6 +87,12 @@ pub enum Attempt {
     Again(usize),
 }
 
+impl Attempt {
+    fn asked(self) -> usize {
+        if let Self::Again(asked) = self { asked } else { 0 }
+    }
+}
+
 /// The leeway of one command under a memory limit. What it was granted counts against the limit until this is dropped.
 pub struct Stretch<'n> {
     node: &'n Node,
@@ -142,7 +148,10 @@ impl<'n> Stretch<'n> {
         let coming = granted.coming.get_or_insert_with(|| Coming::new(&node, 0));
         let spare = node.spare_beside(coming.bytes());
         let is_tight = all as u64 + Inlet::Client.allowance(node.live.maxmemory()) > spare;
-        let (evicts, most) = (is_tight && node.policy().is_some(), scratch::most(node).max(spare as usize));
+        let evicts = is_tight && node.policy().is_some();
+        // What has gone before it was begun anew counts for as long as it can be refused.
+        let asked = if want.goes_on { 0 } else { self.attempt.asked() };
+        let most = scratch::most(node).saturating_sub(asked).max(spare as usize);
         // Else each key that goes for it would let another one go.
         let most = if want.goes_on { most } else { *granted.most.get_or_insert(most) };
         if is_tight && !want.goes_on {
@@ -150,7 +159,7 @@ impl<'n> Stretch<'n> {
                 return Err(if all > most { Denied::NoRoom } else { Denied::Later(all) });
             }
             // Keys that have gone for it shall not have gone in vain: then it gets what can be had, until it holds that.
-            let is_committed = evicts && coming.bytes() >= most / COMMITTED_PART;
+            let is_committed = evicts && asked + coming.bytes() >= (asked + most) / COMMITTED_PART;
             let all = if is_committed { all.min(most).max(all.saturating_sub(want.more)) } else { all };
             let room = || node.room_ahead(all, coming.bytes());
             let last_room =
@@ -194,7 +203,7 @@ impl Leeway for Stretch<'_> {
     }
 
     fn overrun(&self) {
-        let asked = if let Attempt::Again(asked) = self.attempt { asked } else { 0 };
+        let asked = self.attempt.asked();
         let (had, most) = (asked + self.unseen(), scratch::most_evicted(self.node));
         let denial = if self.node.policy().is_some() && had < most {
             Denied::Later((OVERRUN_TIMES * had).min(most) - asked)
