@@ -17,7 +17,7 @@
 use korum_protocol::resp::{Reply, ReplyWriter};
 use korum_protocol::rope::Mark;
 
-use mlua::{Lua, Table, Value};
+use mlua::{Lua, MultiValue, Table, Value};
 
 use super::format::general;
 
@@ -28,6 +28,14 @@ const DEPTH_MAX: usize = 100;
 
 /// Values of a reply between two questions whether to go on.
 const VALUES: usize = 4096;
+/// The longest text of a number.
+const NUMBER_BYTES: usize = 24;
+
+/// What values take at most as texts, bytes.
+#[must_use]
+pub fn bytes_of(values: &MultiValue) -> usize {
+    values.iter().map(|value| value.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len())).sum()
+}
 
 /// Why a value is no reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

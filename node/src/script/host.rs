@@ -17,7 +17,7 @@ use korum_protocol::resp::{Args, ProtocolVersion, Reply, ReplyDecoder, ReplyWrit
 use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
 
-use super::convert::to_lua;
+use super::convert::{bytes_of, to_lua};
 use super::format::general;
 use super::invoke::Host;
 use super::vm::{MEMORY_MAX, make};
@@ -52,15 +52,8 @@ const TOO_MUCH_PUBLISHED: &str = "ERR the script publishes too much at once";
 /// What the way from Lua to a command and back takes, about; and each byte of arguments and reply on it.
 const CALL: Duration = Duration::from_micros(1);
 const BYTE: Duration = Duration::from_nanos(2);
-/// The longest text of a number.
-const NUMBER_BYTES: usize = 24;
 
-/// What the arguments of a command take at most, bytes.
-fn bytes_of(words: &MultiValue) -> usize {
-    words.iter().map(|word| word.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len())).sum()
-}
-
-/// They, as one buffer of so many `bytes`, and where each stands in it.
+/// The arguments of a command, as one buffer of so many `bytes`, and where each stands in it.
 fn arguments(words: &MultiValue, bytes: usize) -> Result<(Vec<u8>, Vec<Range<usize>>), &'static str> {
     let mut buffer = Vec::with_capacity(bytes);
     let mut ranges = Vec::with_capacity(words.len());
@@ -150,11 +143,11 @@ impl Host for Commands<'_, '_> {
             goes_on: goes_on || self.terms.allows_full,
         };
         self.watch.excuse(leeway.grant(want).map_err(|_| self.watch.stop(lua, NO_ROOM.to_owned()))?);
-        self.fence_in(lua)
+        self.set_bound(lua)
     }
 
     fn ran_out(&self, lua: &Lua) {
-        if let Some(leeway) = self.call.leeway.filter(|_| self.fence() < MEMORY_MAX) {
+        if let Some(leeway) = self.call.leeway.filter(|_| self.bound() < MEMORY_MAX) {
             leeway.overrun();
             self.watch.stop(lua, NO_ROOM.to_owned());
         }
@@ -178,7 +171,8 @@ impl Host for Commands<'_, '_> {
         let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
         let has_run = self.run(Args::new(buffer, &ranges), &source, version, &mut out);
-        self.fence_in(lua)?;
+        // A write lifts it.
+        self.set_bound(lua)?;
         if let Err(text) = has_run {
             return Ok(Err(text.into_owned()));
         }
@@ -221,7 +215,7 @@ impl<'c, 'a> Commands<'c, 'a> {
 
     /// What its interpreter may hold, bytes. One instruction may take any multiple of what is there, unseen: it fails at the
     /// bound of the script's leeway, for as long as the script can be begun anew.
-    fn fence(&self) -> usize {
+    fn bound(&self) -> usize {
         let may_stop = !self.terms.reads_only && !self.terms.allows_full && self.call.effects.count() == 0;
         self.call.leeway.filter(|_| may_stop).map_or(MEMORY_MAX, |leeway| {
             let room = leeway.bound().saturating_sub(self.held_bytes);
@@ -233,8 +227,8 @@ impl<'c, 'a> Commands<'c, 'a> {
     ///
     /// # Errors
     /// Never with an interpreter that has its memory from Rust.
-    pub fn fence_in(&self, lua: &Lua) -> mlua::Result<()> {
-        self.call.leeway.map_or(Ok(()), |_| lua.set_memory_limit(self.fence()).map(drop))
+    pub fn set_bound(&self, lua: &Lua) -> mlua::Result<()> {
+        self.call.leeway.map_or(Ok(()), |_| lua.set_memory_limit(self.bound()).map(drop))
     }
 
     fn run(

@@ -93,6 +93,9 @@ fn one_instruction_that_multiplies_what_it_holds_fails_at_its_bound_whoever_catc
         format!("coroutine.wrap(function() {wide} end)()"),
         format!("pcall(function() {by_callback} end)"),
         by_callback,
+        format!(
+            "local m = {{__lt = function() {wide} end}} table.sort({{setmetatable({{}}, m), setmetatable({{}}, m)}})"
+        ),
         "local s, t = string.rep('v', 2e5), {} for i = 1, 50 do t[i] = s end table.concat(t)".to_owned(),
     ] {
         let mut bench = tight();
@@ -109,4 +112,12 @@ fn one_instruction_that_multiplies_what_it_holds_fails_at_its_bound_whoever_catc
 #[test]
 fn what_no_interpreter_could_hold_is_an_error_that_can_be_caught() {
     assert_eq!(eval(&mut tight(), "return select(2, pcall(string.rep, 'v', 1e9))"), "$17|not enough memory|");
+}
+
+#[test]
+fn the_text_of_a_lack_of_memory_is_an_error_as_others_if_a_script_ends_with_it() {
+    for source in ["error('not enough memory', 0)", "error(select(2, pcall(string.rep, 'v', 1e9)), 0)"] {
+        let reply = eval(&mut tight(), source);
+        assert!(reply.starts_with("-ERR not enough memory script"), "{source}: {reply}");
+    }
 }

@@ -4,6 +4,7 @@
 
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
+use super::convert::bytes_of;
 use super::invoke::room_for;
 use super::{collector, raise};
 
@@ -115,9 +116,7 @@ pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let packer = |lua: &Lua, values: MultiValue| {
         // It is made here, and copied into the interpreter.
-        let strings: usize =
-            values.iter().filter_map(Value::as_string).map(|text| text.as_bytes().len()).sum();
-        room_for(lua, 0, 2 * strings)?;
+        room_for(lua, 0, 2 * bytes_of(&values))?;
         lua.create_string(pack(&values).map_err(|problem| raise::at(lua, problem))?)
     };
     table.raw_set("pack", collector::function(lua, packer)?)?;

@@ -95,10 +95,14 @@ end
 -- What a function that was called by one of the host's has raised, on its way through that.
 local thrown
 
--- An error of the host as Lua has errors: a text, or of a command a table with it. Whatever is caught comes by here, so the
--- host hears of a lack of memory.
-local function problem_of(problem)
+-- Whatever is caught comes by here, so the host hears of a lack of memory.
+local function noted(problem)
   if problem == host.no_memory then host.ran_out() end
+  return problem
+end
+
+-- An error of the host as Lua has errors: a text, or of a command a table with it.
+local function problem_of(problem)
   if type(problem) ~= "userdata" then return problem end
   local text, kind = host.raised(problem)
   if kind == "memory" then host.ran_out() end
@@ -112,7 +116,7 @@ local function problem_of(problem)
 end
 
 local function keep(ok, problem, ...)
-  if not ok then thrown = { problem } end
+  if not ok then thrown = { noted(problem) } end
   return ok, problem, ...
 end
 
@@ -127,7 +131,7 @@ end)
 local function caught(ok, problem, ...)
   if ok then return ok, problem, ... end
   keep_telling()
-  problem = problem_of(problem)
+  problem = problem_of(noted(problem))
   if type(problem) == "table" and type(rawget(problem, "err")) == "string" then
     return false, rawget(problem, "err")
   end
@@ -147,7 +151,7 @@ local function handled(handler, ok, ...)
   local problem = ...
   for _ = 1, HANDLINGS_MAX do
     keep_telling()
-    if problem == host.no_memory then return false, problem_of(problem) end
+    if noted(problem) == host.no_memory then return false, problem end
     ok, problem = pcall(handler, problem_of(problem))
     if ok then return false, problem end
   end
@@ -174,7 +178,7 @@ function base.loadstring(text, name)
   local chunk, problem = loadstring(text, name)
   if chunk then return chunk end
   keep_telling()
-  return nil, problem_of(problem)
+  return nil, noted(problem)
 end
 
 function base.load(piece, name)
@@ -215,7 +219,7 @@ local function less(a, b)
   if kind == type(b) and (kind == "number" or kind == "string") then return a < b end
   local ok, outcome = pcall(compare, a, b)
   if ok then return outcome end
-  if type(outcome) == "string" then outcome = gsub(outcome, "^prelude:%d+: ", "") end
+  if type(noted(outcome)) == "string" then outcome = gsub(outcome, "^prelude:%d+: ", "") end
   error(outcome, 0)
 end
 
@@ -355,7 +359,7 @@ local function enter(thread, ...)
 end
 
 local function value_of(ok, problem, ...)
-  if not ok then error(problem, 0) end
+  if not ok then error(noted(problem), 0) end
   return problem, ...
 end
 
@@ -529,7 +533,8 @@ protected[G] = true
 
 -- Running --------------------------------------------------------------------------------------------------------
 
--- What becomes of an error that nobody caught: a table with the text and the line of the script.
+-- What becomes of an error that nobody caught: a table with the text and the line of the script. Lua does not call this
+-- for a lack of memory.
 local function outcome(problem)
   local line = host.line()
   problem = problem_of(problem)

@@ -345,7 +345,7 @@ impl Vm {
         [keys, arguments]: [&Args<'_>; 2],
     ) -> mlua::Result<(bool, Value)> {
         let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
-        commands.fence_in(&self.lua)?;
+        commands.set_bound(&self.lua)?;
         let tables = make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?)));
         let outcome = tables.and_then(|(keys, arguments)| {
             invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))

@@ -2,8 +2,9 @@
 
 use korum_protocol::peer::frame::VERSION;
 use korum_tests::harness::alone;
-use korum_tests::harness::cluster::Cluster;
-use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::resp::{Connection, Reply, request};
+use korum_tests::harness::wait;
 
 use super::brim::{assert_within_the_tenth, fill_with_long_values, fill_without_eviction, limit};
 use super::scratch::run;
@@ -202,10 +203,10 @@ fn a_script_that_multiplies_what_it_holds_in_one_step_keeps_within_the_tenth() {
     }
 }
 
-#[test]
-fn room_is_made_for_the_pending_entries_of_one_read_also_at_the_copy() {
-    const ENTRIES: usize = 300_000;
-    let _alone = alone();
+const ENTRIES: usize = 300_000;
+
+/// Two full nodes, and a stream of many entries which a group `g` is to read after an id: a client, and the key.
+fn full_with_stream(read_after: &str) -> (Cluster, Connection, String) {
     let cluster = Cluster::start_with(2, &["--replication", "2", "--request-timeout", "30s"]);
     let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "volatile-lru"));
     let key = cluster.key_of("stream", 0);
@@ -213,12 +214,35 @@ fn room_is_made_for_the_pending_entries_of_one_read_also_at_the_copy() {
         let source = "for i = 1, 1e4 do redis.call('XADD', KEYS[1], '*', 'f', 1) end return 1";
         assert_eq!(eval(&mut client, source, &key).integer(), Some(1));
     }
-    assert!(run(&mut client, &format!("XGROUP CREATE {key} g 0"), 0).is_ok());
+    assert!(run(&mut client, &format!("XGROUP CREATE {key} g {read_after}"), 0).is_ok());
     for number in 0..280 {
         assert!(run(&mut client, &format!("SET {number} V EX 900"), 1 << 20).is_ok());
     }
+    (cluster, client, key)
+}
+
+#[test]
+fn room_is_made_for_the_pending_entries_of_one_read_also_at_the_copy() {
+    let _alone = alone();
+    let (cluster, mut client, key) = full_with_stream("0");
     let read = run(&mut client, &format!("XREADGROUP GROUP g c BLOCK 0 STREAMS {key} >"), 0);
     assert_eq!(read.items()[0].items()[1].items().len(), ENTRIES);
+    (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
+}
+
+#[test]
+fn so_it_is_for_a_read_that_has_waited() {
+    let _alone = alone();
+    let (cluster, mut client, key) = full_with_stream("$");
+    let mut reader = cluster.client(0);
+    reader.patience(PATIENCE).expect("a deadline");
+    reader.send(&request(&format!("XREADGROUP GROUP g c BLOCK 0 STREAMS {key} >"))).expect("XREADGROUP");
+    wait::until("the read waits", PATIENCE, || {
+        if client.figure("blocked_clients") == 1 { Ok(()) } else { Err(String::new()) }
+    });
+    let again = format!("MULTI|XGROUP SETID {key} g 0|XADD {key} * f 1|EXEC");
+    again.split('|').for_each(|line| assert_eq!(run(&mut client, line, 0).error(), None));
+    assert_eq!(reader.reply().expect("entries").items()[0].items()[1].items().len(), ENTRIES + 1);
     (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
 }
 
