@@ -11,6 +11,8 @@ use bytes::{Bytes, BytesMut};
 /// A string of at least so many bytes is held, a shorter one is copied, bytes: copying it takes some ten
 /// microseconds, as long as what the parting costs.
 pub const HELD_BYTES_MIN: usize = 64 << 10;
+/// Bytes at the front of a long reply that are copied, so that it can be looked at: more than its headers have.
+pub const HEAD_BYTES: usize = 64;
 
 /// Bytes, in order: copied ones, and long strings in their places between them.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -265,12 +267,32 @@ impl Rope {
     /// The same bytes; if all were copied in and they are many, as one string that is handed on without another copy.
     #[must_use]
     pub fn into_held(self) -> Self {
-        if !self.is_flat() || self.len() < HELD_BYTES_MIN {
+        self.into_held_from(HELD_BYTES_MIN)
+    }
+
+    /// The same from `least` bytes on.
+    #[must_use]
+    pub fn into_held_from(self, least: usize) -> Self {
+        if !self.is_flat() || self.len() < least {
             return self;
         }
-        let mut held = Self::new();
-        held.push(self.into_bytes());
-        held
+        let mut held = Held::default();
+        held.push(0, self.bytes.freeze());
+        Self { bytes: BytesMut::new(), held }
+    }
+
+    /// The same bytes; if they are one held string, its first [`HEAD_BYTES`] are copied, so that they can be looked at.
+    #[must_use]
+    pub fn with_head(mut self) -> Self {
+        if self.bytes.is_empty()
+            && let [(at, string)] = &mut self.held.strings[..]
+            && string.len() > HEAD_BYTES
+        {
+            self.bytes.extend_from_slice(&string.split_to(HEAD_BYTES));
+            *at = HEAD_BYTES;
+            self.held.total -= HEAD_BYTES;
+        }
+        self
     }
 }
 
@@ -306,6 +328,15 @@ mod tests {
             marks.push((rope.mark(), flat.len()));
         }
         (rope, flat, marks)
+    }
+
+    #[test]
+    fn a_reply_that_is_held_shows_its_head() {
+        let rope = Rope::from(&[b"*1\r\n", &long(7)[..]].concat()[..]);
+        let held = rope.clone().into_held().with_head();
+        assert_eq!((held.copied().len(), held.flat()), (HEAD_BYTES, rope.flat()));
+        assert_eq!(held.after_prefix(b"*1\r\n"), Some(Mark::behind(4)));
+        assert_eq!(held.clone().with_head(), held);
     }
 
     proptest! {

@@ -11,6 +11,7 @@ use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::{Connection, Reply};
 use korum_tests::harness::wait::Ends;
 
+use crate::pipelines::words;
 use crate::size;
 
 /// The promise, for a release build; every day a debug build on a shared machine may take three times as long. A node that
@@ -147,6 +148,58 @@ fn a_command_with_very_many_keys_is_one_to_its_client() {
     assert_eq!(call(all("EXISTS")), Reply::Integer(0));
     let odd = command("MSET", &mut keys[..19_999].iter().map(String::as_str));
     assert!(call(odd).error().expect("an error").contains("wrong number of arguments"));
+}
+
+#[test]
+fn an_mget_of_megabytes_has_its_values_in_order_and_is_not_overtaken() {
+    let _alone = alone();
+    let cluster = Cluster::start(3);
+    let mut client = cluster.client(0);
+    let value = |number: usize| "v".repeat([60_000, 1, 1500, 70_000, 900][number % 5] + number);
+    let keys: Vec<String> = (0..1500).map(|number| format!("mixed:{number}")).collect();
+    for count in [keys.len(), 500] {
+        let keys = &keys[..count];
+        for (number, key) in keys.iter().enumerate() {
+            assert!(client.call(&format!("SET {key} {}", value(number))).expect("SET").is_ok());
+        }
+        let removals = keys.iter().rev().map(|key| words(&format!("DEL {key}")));
+        let commands: Vec<_> =
+            [words(&format!("MGET {}", keys.join(" ")))].into_iter().chain(removals).collect();
+        let replies = client.pipeline(&commands).expect("a pipeline");
+        assert!(replies[0].items().iter().map(Reply::text).eq((0..count).map(value)), "of {count} keys");
+        assert!(replies[1..].iter().all(|reply| reply.integer() == Some(1)));
+    }
+}
+
+#[test]
+fn a_slice_whose_keys_are_all_of_one_slot_may_be_lengthy() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let (mut client, value) = (cluster.client(0), "v".repeat(10_000));
+    assert!(client.call(&format!("SET same {value}")).expect("SET").is_ok());
+    let found = client.call(&format!("MGET other{}", " same".repeat(3000))).expect("MGET");
+    assert_eq!(found.items().len(), 3001);
+    assert!(found.items()[1..].iter().all(|item| item.text() == value));
+}
+
+#[test]
+fn a_request_of_very_many_arguments_runs_once_wherever_it_is_asked() {
+    const ITEMS: i64 = 200_000;
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2", "--request-timeout", "30s"]);
+    let items: String = (0..ITEMS).map(|item| format!(" {item}")).collect();
+    let mut client = cluster.client(0);
+    client.patience(Duration::from_secs(60)).expect("a deadline");
+    for primary in 0..2 {
+        let key = cluster.key_of("list", primary);
+        let push = format!("RPUSH {key}{items}");
+        let count = format!("EVAL return(#ARGV+redis.call('LLEN',KEYS[1])) 1 {key}{items}");
+        let commands = [&push, "MULTI", &push, "EXEC", &count, &format!("LINDEX {key} -1")];
+        let replies = client.pipeline(&commands.map(words)).expect("a pipeline");
+        let counts = [&replies[0], &replies[3].items()[0], &replies[4]].map(Reply::integer);
+        assert_eq!(counts, [1, 2, 3].map(|times| Some(times * ITEMS)));
+        assert_eq!(replies[5].text(), (ITEMS - 1).to_string());
+    }
 }
 
 /// Runs a command that looks at very much and finds nothing, on a node with one worker; how often another client was

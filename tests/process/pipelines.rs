@@ -10,7 +10,7 @@ fn away_from(cluster: &Cluster, key: &str) -> Connection {
     cluster.client((cluster.primary_of(key) + 1) % cluster.nodes.len())
 }
 
-fn words(text: &str) -> Vec<Vec<u8>> {
+pub fn words(text: &str) -> Vec<Vec<u8>> {
     text.split(' ').map(|word| word.as_bytes().to_vec()).collect()
 }
 

@@ -35,7 +35,9 @@ pub const LENGTHY_BYTES: usize = LENGTHY.as_nanos() as usize;
 const COMPARED: usize = 10;
 /// To find, answer, add or remove an item.
 const ITEM: usize = 250;
-/// The same where that changes an order too: of scores, of deadlines, of pending entries.
+/// So many of them are lengthy: nobody looks at more arguments than these to learn how long a command takes, or how much.
+pub const LENGTHY_ITEMS: usize = LENGTHY_BYTES / ITEM;
+/// As [`ITEM`], where that changes an order too: of scores, of deadlines, of pending entries.
 const ORDERED: usize = 1500;
 /// To read the registers in a byte of a HyperLogLog.
 const SKETCH_BYTE: usize = 8;
@@ -43,8 +45,6 @@ const SKETCH_BYTE: usize = 8;
 const SHARED_TIMES: u32 = 40;
 /// Keys of a smaller partition are not looked at, bytes.
 const PARTITION_BYTES_MIN: usize = 64 << 10;
-/// Nor are those of `MGET`, unless they would take so many bytes if they were like the partition's average.
-const KEYS_BYTES_MIN: usize = 1 << 20;
 /// A pattern with less behind its first `*` is taken for quick, bytes.
 const TRIED_BYTES_MIN: usize = 128;
 
@@ -193,7 +193,7 @@ impl Prospect<'_> {
             return Duration::ZERO;
         }
         let (first, step) = kept_places(self.spec.id).unwrap_or((self.args.len(), 1));
-        let values = self.args.iter().skip(first).step_by(step);
+        let values = self.args.iter().take(LENGTHY_ITEMS).skip(first).step_by(step);
         let held: usize = values.filter_map(|value| source.kept(value)).map(|value| value.len()).sum();
         Duration::from_nanos((bytes - held) as u64)
     }
@@ -244,11 +244,8 @@ impl Prospect<'_> {
             Cost::Count => args.len() * ITEM,
             Cost::Fields(each) => args.len() * (each + self.value(1).map_or(0, ValueRef::copied_bytes_each)),
             Cost::Keys => {
-                let bytes_each =
-                    (self.keyspace.table_bytes() / self.keyspace.len().max(1)).min(HELD_BYTES_MIN);
-                let may_be_long = args.len() * bytes_each >= KEYS_BYTES_MIN;
-                args.len() * ITEM
-                    + if may_be_long { self.sum(|_, value| value.copied_bytes_each()) } else { 0 }
+                let may_be_long = args.len() < LENGTHY_ITEMS && self.may_answer_much(args.len());
+                args.len() * ITEM + if may_be_long { self.answered_bytes() } else { 0 }
             }
             Cost::Common(each) => {
                 let read = || self.keys().filter(|&at| at > 1 || !self.spec.flags.contains(Flags::WRITE));
@@ -320,16 +317,25 @@ impl Prospect<'_> {
         if sum >= LENGTHY_BYTES {
             return sum;
         }
-        // The same value may be read again and again.
-        let may_answer_much = unit.count() * self.keyspace.table_bytes().min(HELD_BYTES_MIN) >= LENGTHY_BYTES;
+        let may_answer_much = self.may_answer_much(unit.count());
         unit.foresee(self.names, |spec, args, names| {
             let part = Prospect { spec, args, names, ..*self };
-            let value = |at| self.keyspace.peek(names.at(args, at), 0).map(|entry| entry.value());
-            let answered = || part.keys().filter_map(value).map(ValueRef::copied_bytes_each).sum();
             let nanos = part.time_nested().as_nanos().try_into().unwrap_or(usize::MAX);
-            sum = sum.saturating_add(if nanos == 0 && may_answer_much { answered() } else { nanos });
+            sum =
+                sum.saturating_add(if nanos == 0 && may_answer_much { part.answered_bytes() } else { nanos });
         });
         sum
+    }
+
+    /// May it be lengthy to answer with so many strings? The same one may be read again and again.
+    fn may_answer_much(&self, count: usize) -> bool {
+        count * self.keyspace.table_bytes().min(HELD_BYTES_MIN) >= LENGTHY_BYTES
+    }
+
+    /// What is copied to answer with one string of each of its keys, however small the partition is.
+    fn answered_bytes(&self) -> usize {
+        let entries = self.keys().filter_map(|at| self.keyspace.peek(self.names.at(self.args, at), 0));
+        entries.map(|entry| entry.value().copied_bytes_each()).sum()
     }
 
     /// The script or function that it runs.

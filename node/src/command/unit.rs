@@ -16,7 +16,7 @@ use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::{encode_header, encode_request};
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
-use super::{LENGTHY_BYTES, Names};
+use super::{LENGTHY_BYTES, LENGTHY_ITEMS, Names};
 use crate::store::Source;
 
 /// Arguments before the watched keys.
@@ -95,7 +95,8 @@ pub fn watch_request<'k>(slot: u16, keys: impl Iterator<Item = &'k [u8]>) -> Byt
 #[must_use]
 pub fn request_with(head: &[&[u8]], tail: Args<'_>, source: &Source) -> Rope {
     let head = || std::iter::once(&b"KORUM"[..]).chain(head.iter().copied());
-    let room = head().chain(tail.iter()).map(|word| word.len() + 16).sum::<usize>() + 16;
+    let room =
+        head().chain(tail.iter().take(HELD_BYTES_MIN / 16)).map(|word| word.len() + 16).sum::<usize>() + 16;
     let mut request = Rope::from(BytesMut::with_capacity(room.min(HELD_BYTES_MIN)));
     encode_header(b'*', head().count() + tail.len(), request.copied_mut());
     put_bulks(head(), source, &mut request);
@@ -103,13 +104,16 @@ pub fn request_with(head: &[&[u8]], tail: Args<'_>, source: &Source) -> Rope {
     request
 }
 
-/// Appends arguments of one request as bulk strings. Long ones, and megabytes of short ones, are held where `source` has them.
+/// Appends arguments of one request as bulk strings. Long ones, and megabytes of short ones, are held where `source` has them;
+/// among very many, a long one is not looked for.
 pub fn put_args(args: Args<'_>, source: &Source, out: &mut Rope) {
     let as_they_stand = || {
         let (first, last) = (args.get(0)?, args.get(args.len() - 1)?);
         let start = memchr::memrchr(b'$', &source.buffer()[..source.position(first)?])?;
         let bulks = source.buffer().get(start..source.position(last)? + last.len() + 2)?;
-        let is_much = bulks.len() >= LENGTHY_BYTES && args.iter().all(|word| word.len() < HELD_BYTES_MIN);
+        let needs_none_held =
+            || args.len() >= LENGTHY_ITEMS || args.iter().all(|word| word.len() < HELD_BYTES_MIN);
+        let is_much = bulks.len() >= LENGTHY_BYTES && needs_none_held();
         is_much.then(|| source.lend(bulks))
     };
     match as_they_stand() {

@@ -9,12 +9,14 @@
 //! put in at the task's place, or combined with the others of its command.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use korum_protocol::command::{CommandSpec, Flags};
 use korum_protocol::id::Incarnation;
+use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::map::PartitionId;
-use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
+use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter, Request};
 use korum_protocol::rope::Rope;
 use rand::RngExt;
 
@@ -26,6 +28,7 @@ use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::room::{RoomMade, Which};
+use super::slices::ARGUMENTS_MAX;
 use super::turn::{Patron, Wanted};
 use crate::command::{Allowance, Call, Later, Looks, Names};
 use crate::env::Tick;
@@ -43,6 +46,16 @@ pub(super) const KEY_TOO_LONG: &str = "ERR the key is too long; keys have at mos
 /// Effort between two looks at the clock. A write may take a hundred times what was foreseen, when it has to copy a piece
 /// of a collection that somebody reads.
 const TIMED_EFFORT: Duration = Duration::from_micros(20);
+
+/// Bytes of the values of an `MGET` that are copied in one go: about a millisecond.
+pub(super) const COPIED_BYTES_MAX: usize = 1 << 20;
+/// Beyond those, its values are held from so many bytes on; shorter ones add up to as much again in a slice.
+const HELD_ELEMENT_BYTES_MIN: usize = COPIED_BYTES_MAX / ARGUMENTS_MAX;
+
+/// Bytes of such values and of replies from other nodes that one batch holds, two of the longest; what does not fit is
+/// replaced by an error.
+const TASK_BYTES_MAX: usize = 2 * BULK_BYTES_MAX;
+const TOO_MUCH: &[u8] = b"-ERR the replies are too large; ask for less at a time\r\n";
 
 /// The state of one batch; reused, so that its buffers stay.
 pub struct Batch {
@@ -71,6 +84,8 @@ pub struct Batch {
     /// What it lends to the commands that it runs.
     pub(super) means: Means,
     pub(super) effects: Effects,
+    /// Its large requests.
+    pub(super) kept: Vec<Arc<Request>>,
     /// Answers that are still to be written, each for a task.
     pub(super) later: Vec<(usize, Later)>,
     /// Of the last task.
@@ -83,7 +98,7 @@ pub struct Batch {
     pub(super) room_made: Option<RoomMade>,
     /// Commands that were given up for want of room, and the scratch that each needs, bytes.
     pub(super) outgrown: Vec<(Which, usize)>,
-    /// Of a forwarded batch that stands in line.
+    /// Of a forwarded batch that goes on later.
     pub(super) patron: Option<Patron>,
     /// Of the connection on which forwarded requests have come.
     pub(super) tenure: Option<Tenure>,
@@ -96,6 +111,8 @@ pub struct Batch {
     has_async: bool,
     /// It has waited for so long that it does not wait for credit any more.
     pub(super) is_overdue: bool,
+    /// It has left tasks only so that others get the thread.
+    pub(super) is_resting: bool,
     /// Which run of this node may serve, at the last look at the clock.
     pub(super) run: Option<Incarnation>,
     /// Under whose lease the last operation was executed.
@@ -135,6 +152,7 @@ impl Batch {
                 later: None,
             },
             effects: Effects::default(),
+            kept: Vec::new(),
             later: Vec::new(),
             unjoined: None,
             wanted: None,
@@ -148,6 +166,7 @@ impl Batch {
             sampler,
             has_async: false,
             is_overdue: false,
+            is_resting: false,
             run: None,
             executed_by: None,
             is_confirmed: false,
@@ -170,6 +189,7 @@ impl Batch {
         self.out.clear();
         self.commands.clear();
         self.tasks.clear();
+        self.kept.clear();
         self.later.clear();
         self.unjoined = None;
         self.wanted = None;
@@ -186,6 +206,7 @@ impl Batch {
         self.short = 0;
         self.has_async = false;
         self.is_overdue = false;
+        self.is_resting = false;
         self.executed_by = None;
     }
 
@@ -217,6 +238,12 @@ impl Batch {
     /// Tells, after [`Self::begin`], what the requests of the batch are parts of.
     pub fn set_source(&mut self, source: Source) {
         self.means.source = source;
+    }
+
+    /// Nothing more of it will run: it holds neither that source any longer nor what it was to [keep](Self::keep).
+    pub fn let_go(&mut self) {
+        self.means.source = Source::none();
+        self.kept.clear();
     }
 
     /// What has been done on partitions so far, or left as tasks, whichever is more.
@@ -348,8 +375,24 @@ impl Batch {
                 self.later.push((task, later));
                 TaskState::Sent
             }
+            None if self.tasks[task].is_element => self.count_reply(task, reply),
             None => TaskState::Done(reply),
         };
+    }
+
+    /// Counts a reply of another node, or a value of an `MGET`. Of many values each is held, so that putting them together
+    /// copies little.
+    pub(super) fn count_reply(&mut self, task: usize, reply: Rope) -> TaskState {
+        if self.task_bytes + reply.len() > TASK_BYTES_MAX {
+            return TaskState::Done(TOO_MUCH.into());
+        }
+        self.task_bytes += reply.len();
+        let is_held = self.tasks[task].is_element && self.task_bytes > COPIED_BYTES_MAX;
+        TaskState::Done(if is_held {
+            reply.into_held_from(HELD_ELEMENT_BYTES_MIN).with_head()
+        } else {
+            reply
+        })
     }
 
     /// Will another thread run the last command, or write its reply? It is counted and measured then.

@@ -17,10 +17,10 @@ use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
-use super::assemble;
 use super::batch::Batch;
 use super::caller::Caller;
 use super::parts::{Combine, Into, TaskRequest};
+use super::{assemble, reader};
 use crate::command::LENGTHY_BYTES;
 use crate::executor::aside_if;
 use crate::node::Node;
@@ -43,7 +43,8 @@ pub(super) fn submit(
     caller: Caller,
 ) {
     let mut parser = RequestParser::unlimited();
-    let (spec, args) = read(&mut parser, &request);
+    let args = parser.whole(&request).expect("a request that was just encoded");
+    let spec = command_of(&args);
     let is_here = view.row(partition).primary == Some(node.id());
     batch.scratch.clear();
     let is_done = is_here && batch.execute(node, partition, spec, &args, caller, Into::Scratch);
@@ -92,11 +93,13 @@ impl Batch {
     pub(super) async fn join_request(&mut self) -> Option<usize> {
         let request = self.unjoined.take()?.request;
         let bytes = request.len();
-        let (spec, joined) = aside_if(true, || {
-            let (joined, mut parser) = (Source::joined(request), RequestParser::unlimited());
-            (read(&mut parser, joined.buffer()).0, joined)
+        let (request, joined) = aside_if(true, || {
+            let joined = Source::joined(request);
+            (reader::parse(joined.buffer()).expect("a request that was just encoded"), joined)
         })
         .await;
+        let spec = command_of(&request.args());
+        self.keep(request.into());
         let task = self.tasks.last_mut().expect("it has closed the batch");
         (task.spec, task.request) = (spec, TaskRequest::Part(joined.buffer().clone()));
         self.means.source = joined;
@@ -104,9 +107,8 @@ impl Batch {
     }
 }
 
-fn read<'a>(parser: &'a mut RequestParser, request: &'a [u8]) -> (&'static CommandSpec, Args<'a>) {
-    let args = parser.whole(request).expect("a request that was just encoded");
-    (resolve(&args).expect("what nodes tell each other is in the table"), args)
+fn command_of(args: &Args<'_>) -> &'static CommandSpec {
+    resolve(args).expect("what nodes tell each other is in the table")
 }
 
 /// `KORUM word partition …`, for one partition after the other.
@@ -125,7 +127,7 @@ impl Question {
             ranges.push(text.len()..text.len() + word.len());
             text.extend_from_slice(word);
         }
-        let spec = resolve(&Args::new(&text, &ranges)).expect("what nodes tell each other is in the table");
+        let spec = command_of(&Args::new(&text, &ranges));
         Self { spec, same: text.len(), text, ranges }
     }
 

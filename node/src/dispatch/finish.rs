@@ -13,10 +13,9 @@ use korum_protocol::command::{Flags, key_positions};
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 
-use super::batch::Batch;
+use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::forwarded::is_unit;
 use super::parts::{Counted, Failure, Into, Task, TaskRequest, TaskState};
 use super::publish;
@@ -45,7 +44,7 @@ impl Batch {
         self.finish_part(node, input, deadline, usize::MAX).await
     }
 
-    /// The same, but it returns once it holds `most` bytes of replies from other nodes and some can be written. Then it
+    /// The same, but it returns once it holds `most` bytes of replies of tasks and some can be written. Then it
     /// [is unfinished](Self::is_unfinished), and this is to be called again behind [`Self::forget_replies`].
     pub async fn finish_part(
         &mut self,
@@ -94,6 +93,11 @@ impl Batch {
         let (mut pause, mut has_progressed) = (LOOK_SOON, true);
         loop {
             self.confirm(node);
+            while std::mem::take(&mut self.is_resting) {
+                tokio::task::yield_now().await;
+                self.run_pending(node, input);
+                self.confirm(node);
+            }
             let view = node.view();
             // Replies that cannot be written yet would add up. While a node does not answer, that has to be.
             let is_full = has_progressed && self.task_bytes >= most;
@@ -132,6 +136,8 @@ impl Batch {
         }
         self.room_made = None;
         if joined.is_some() {
+            // It has closed the batch, so it was kept last.
+            self.kept.pop();
             self.means.source = Source::none();
         }
         self.write_later(node).await;
@@ -199,11 +205,11 @@ impl Batch {
         }
     }
 
-    /// Runs pending tasks that this node may run by now, in order.
+    /// Runs pending tasks that this node may run by now, in order, until the values of an `MGET` ask for a rest.
     pub(super) fn run_pending(&mut self, node: &Node, input: &[u8]) {
         self.begin_again(node);
-        let mut parser = RequestParser::unlimited();
-        let view = node.view();
+        let mut reader = self.reader();
+        let (view, mut copied) = (node.view(), 0);
         for at in 0..self.tasks.len() {
             let task = &self.tasks[at];
             if task.state != TaskState::Pending {
@@ -236,7 +242,7 @@ impl Batch {
                             &input[self.commands[command].request.clone()]
                         }
                     };
-                    parser.whole(bytes).expect("a task's request was parsed or encoded before")
+                    reader.of_task(bytes)
                 }
             };
             if let Some(primary) = primary.filter(|&primary| primary != node.id()) {
@@ -246,7 +252,12 @@ impl Batch {
             self.scratch.clear();
             if self.execute_for(node, command, partition, spec, &args, caller, Into::Scratch) {
                 let reply = std::mem::take(&mut self.scratch);
+                copied += if self.tasks[at].is_element { reply.copied().len() } else { 0 };
                 self.take_reply(at, reply);
+                if copied >= COPIED_BYTES_MAX {
+                    self.is_resting = true;
+                    return;
+                }
             }
         }
     }

@@ -440,7 +440,8 @@ impl Batch {
         growth_on(spec.id, args, &names, &held, self.means.now_ms)
     }
 
-    fn block(&mut self, id: PartitionId) {
+    /// Later commands on a partition wait behind one that cannot run now.
+    pub(super) fn block(&mut self, id: PartitionId) {
         if !self.blocked.contains(&id) {
             self.blocked.push(id);
         }

@@ -27,6 +27,7 @@ pub mod execute;
 mod parts;
 mod means;
 pub mod batch;
+pub mod reader;
 mod place;
 mod local;
 mod room;

@@ -6,7 +6,6 @@
 use bytes::BytesMut;
 use korum_protocol::command::Flags;
 use korum_protocol::id::NodeId;
-use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::map::View;
 use korum_protocol::resp::decode::encode_header;
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
@@ -22,10 +21,6 @@ use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::{Answer, FRAME_BYTES, ForwardError, Pending, REQUEST_HEADER_BYTES};
 use crate::node::Node;
-
-/// Bytes of replies from other nodes that one batch holds, two of the longest; what comes after is replaced by an error.
-const TASK_BYTES_MAX: usize = 2 * BULK_BYTES_MAX;
-const TOO_MUCH: &[u8] = b"-ERR the replies are too large; ask for less at a time\r\n";
 
 /// Room that a frame of requests has at first, bytes: more is grown into.
 const FIRST_BYTES: usize = 4 << 10;
@@ -162,9 +157,7 @@ impl Batch {
             match answers.next() {
                 Some(Answer::Reply(reply)) => {
                     has_progressed = true;
-                    self.task_bytes += reply.len();
-                    let fits = self.task_bytes <= TASK_BYTES_MAX;
-                    self.tasks[at].state = TaskState::Done(if fits { reply } else { TOO_MUCH.into() });
+                    self.tasks[at].state = self.count_reply(at, reply);
                 }
                 Some(Answer::NotExecuted) => self.tasks[at].state = TaskState::Pending,
                 Some(Answer::Unknown) | None => self.fail_task(at, Failure::Unknown),

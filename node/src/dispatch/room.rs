@@ -13,7 +13,7 @@ use korum_protocol::resp::Args;
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::route::Port;
-use crate::command::{Allowance, Prospect, kept_places};
+use crate::command::{Allowance, LENGTHY_ITEMS, Prospect, kept_places};
 use crate::node::Node;
 use crate::replication::follow::STORED_TIMES;
 use crate::replication::link::Link;
@@ -129,7 +129,11 @@ fn demand(prospect: &Prospect<'_>, known: usize, likely: usize) -> Option<Demand
     (known + result >= ASKING_BYTES_MIN).then(|| {
         let (args, bytes) = (prospect.args, prospect.args.bytes());
         let is_one_value = kept_places(prospect.spec.id).is_some_and(|(first, step)| {
-            args.iter().skip(first).step_by(step).any(|value| Source::shares(value.len(), bytes))
+            args.iter()
+                .take(LENGTHY_ITEMS)
+                .skip(first)
+                .step_by(step)
+                .any(|value| Source::shares(value.len(), bytes))
         });
         let copied =
             if is_one_value { 0 } else { bytes } + if prospect.is_result_kept() { 0 } else { result };

@@ -8,7 +8,6 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::limits::BULK_BYTES_MAX;
-use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::decode::encode_header;
 use korum_protocol::resp::{Args, ReplyWriter};
@@ -17,55 +16,19 @@ use korum_protocol::rope::Rope;
 use super::assemble::{UNKNOWN, integer};
 use super::caller::Caller;
 use super::route::Port;
-use crate::command::Names;
 use crate::command::string::REPLY_TOO_LARGE;
-use crate::node::Node;
 
 /// Arguments of a slice, and those above which a command is cut: some milliseconds of work.
 pub const ARGUMENTS_MAX: usize = 1024;
-/// The same for `MGET` while it is not known how long values are.
-const FIRST_READ_MAX: usize = 256;
-/// Keys of the first slice of an `MGET`, which tells: one more slice costs little beside the others.
-const PROBE_KEYS: usize = 64;
-/// Bytes after which a slice ends, unless it is one key and its value; and bytes that are copied for its reply, as far as
-/// the slice before tells.
+/// Bytes after which a slice ends, unless it is one key and its value.
 const SLICE_BYTES: usize = 512 << 10;
-/// Of so many keys of an `MGET` one that this node has is looked at beforehand: long values may come behind short ones.
-const SAMPLE_KEYS: usize = 32;
 /// Bytes copied into a slice before other tasks of the thread get their turn.
 const COPY_BYTES: usize = 1 << 20;
 
-/// How many keys a connection's `MGET` reads at once, by how long the values of its last slice were.
-#[derive(Clone, Copy)]
-pub struct Stride(usize);
-
-impl Default for Stride {
-    fn default() -> Self {
-        Self(FIRST_READ_MAX)
-    }
-}
-
-impl Stride {
-    /// Has a command too many arguments for one slice?
-    #[must_use]
-    pub fn is_outrun(self, spec: &CommandSpec, args: &Args<'_>) -> bool {
-        args.len() - 1 > self.arguments(spec)
-    }
-
-    fn arguments(self, spec: &CommandSpec) -> usize {
-        if spec.id == CommandId::MGet { self.0 } else { ARGUMENTS_MAX }
-    }
-}
-
-/// What a reply copies of the value of the key at an argument, bytes; `None` if this node has no copy to look at.
-pub fn copied_bytes(node: &Node, caller: Caller, args: &Args<'_>, at: usize) -> Option<usize> {
-    let view = node.view_guard();
-    let partition = view.partition_of_slot(slot_of(&args[at]));
-    view.row(partition).holders.contains(&node.id()).then_some(())?;
-    let mut held = node.store().lock_unless_occupied(partition)?;
-    held.spare_the_count();
-    let (names, key) = (Names::of(&held.keyspace.databases, caller), args.part(at, at + 1));
-    Some(held.keyspace.peek(names.at(&key, 0), 0).map_or(0, |entry| entry.value().copied_bytes_each()))
+/// Has a command too many arguments for one slice?
+#[must_use]
+pub fn are_many(args: &Args<'_>) -> bool {
+    args.len() - 1 > ARGUMENTS_MAX
 }
 
 /// How far a command is.
@@ -73,7 +36,6 @@ pub struct Slices {
     spec: &'static CommandSpec,
     width: usize,
     next: usize,
-    stride: Stride,
     /// Keys of the slice that runs.
     keys: usize,
     total: usize,
@@ -86,28 +48,20 @@ pub struct Slices {
 impl Slices {
     /// A command that is to be run in slices; `None` if it has to run as a whole.
     #[must_use]
-    pub fn of(
-        spec: &'static CommandSpec,
-        args: &Args<'_>,
-        caller: Caller,
-        view: &View,
-        stride: Stride,
-    ) -> Option<Self> {
+    pub fn of(spec: &'static CommandSpec, args: &Args<'_>, caller: Caller) -> Option<Self> {
         let width = if spec.id == CommandId::MSet { 2 } else { 1 };
-        let is_cut = stride.is_outrun(spec, args)
+        let is_cut = are_many(args)
             && caller.port == Port::Client
             && spec.flags.contains(Flags::SPLIT)
             && (args.len() - 1).is_multiple_of(width);
         if !is_cut {
             return None;
         }
-        let partition = |at: usize| view.partition_of_slot(slot_of(&args[at]));
-        let first = partition(1);
-        (1..args.len()).step_by(width).any(|at| partition(at) != first).then_some(Self {
+        let first = slot_of(&args[1]);
+        (1..args.len()).step_by(width).any(|at| slot_of(&args[at]) != first).then_some(Self {
             spec,
             width,
             next: 1,
-            stride: Stride(stride.0.min(PROBE_KEYS)),
             keys: 0,
             total: (args.len() - 1) / width,
             sum: 0,
@@ -116,27 +70,15 @@ impl Slices {
         })
     }
 
-    /// The next slice, as a request; `None` at the end. `value_bytes` is [`copied_bytes`] of the key at an argument.
-    pub async fn next(
-        &mut self,
-        args: &Args<'_>,
-        value_bytes: impl Fn(usize) -> Option<usize>,
-    ) -> Option<Bytes> {
+    /// The next slice, as a request; `None` at the end.
+    pub async fn next(&mut self, args: &Args<'_>) -> Option<Bytes> {
         if self.has_failed || self.next >= args.len() {
             return None;
         }
         tokio::task::yield_now().await;
         let (start, mut end, mut bytes) = (self.next, self.next, 0);
-        let mut sampled = start;
-        while end < args.len() && end - start < self.stride.arguments(self.spec) && bytes < SLICE_BYTES {
+        while end < args.len() && end - start < ARGUMENTS_MAX && bytes < SLICE_BYTES {
             bytes += (end..end + self.width).map(|at| args[at].len() + 16).sum::<usize>();
-            if self.spec.id == CommandId::MGet
-                && end >= sampled + SAMPLE_KEYS
-                && let Some(each) = value_bytes(end)
-            {
-                bytes += each * SAMPLE_KEYS;
-                sampled = end;
-            }
             end += self.width;
         }
         (self.next, self.keys) = (end, (end - start) / self.width);
@@ -159,12 +101,9 @@ impl Slices {
     pub fn take_reply(&mut self, slice: &Rope, reply: &mut Rope) {
         let header = format!("*{}\r\n", self.keys);
         let is_taken = match self.spec.id {
-            CommandId::MGet => slice.after_prefix(header.as_bytes()).is_some_and(|start| {
-                reply.hold_rest(slice, start);
-                self.stride =
-                    Stride((SLICE_BYTES * self.keys / slice.copied().len()).clamp(1, ARGUMENTS_MAX));
-                true
-            }),
+            CommandId::MGet => {
+                slice.after_prefix(header.as_bytes()).map(|start| reply.hold_rest(slice, start)).is_some()
+            }
             CommandId::MSet => slice.copied().starts_with(b"+"),
             _ => integer(slice.copied()).map(|number| self.sum = self.sum.saturating_add(number)).is_some(),
         };
@@ -183,9 +122,8 @@ impl Slices {
         }
     }
 
-    /// Appends the reply of the whole to `out`; `reply` is what [`Self::take_reply`] has made. Gives the stride
-    /// for the next command.
-    pub fn finish(self, caller: Caller, reply: Rope, out: &mut Rope) -> Stride {
+    /// Appends the reply of the whole to `out`; `reply` is what [`Self::take_reply`] has made.
+    pub fn finish(self, caller: Caller, reply: Rope, out: &mut Rope) {
         if !self.has_failed {
             let mut writer = ReplyWriter::holding(out, caller.version);
             match self.spec.id {
@@ -195,7 +133,6 @@ impl Slices {
             }
         }
         out.append(&reply);
-        self.stride
     }
 }
 
@@ -205,10 +142,6 @@ mod tests {
     use korum_protocol::resp::request::{Parsed, RequestParser};
 
     use super::*;
-    use crate::command::test_maps;
-
-    /// Keys behind this one are seen to have long values.
-    const LONG_FROM: usize = 3000;
 
     fn caller(port: Port) -> Caller {
         Caller::plain(port)
@@ -228,10 +161,9 @@ mod tests {
         let mut parser = RequestParser::unlimited();
         parser.parse(&request).unwrap();
         let args = parser.args(&request);
-        let mut slices =
-            Slices::of(spec, &args, caller(Port::Client), &test_maps::single(64), Stride::default())?;
+        let mut slices = Slices::of(spec, &args, caller(Port::Client))?;
         let (mut reply, mut out, mut number, mut seen) = (Rope::new(), Rope::new(), 0, Vec::new());
-        while let Some(slice) = slices.next(&args, |at| Some(if at > LONG_FROM { 60_000 } else { 0 })).await {
+        while let Some(slice) = slices.next(&args).await {
             let mut parser = RequestParser::unlimited();
             assert_eq!(parser.parse(&slice), Ok(Parsed::Request { consumed: slice.len() }));
             let args = parser.args(&slice);
@@ -259,30 +191,8 @@ mod tests {
         let all = format!("*{KEYS}\r\n{}", "$1\r\nx\r\n".repeat(KEYS));
         assert_eq!(run("mget", KEYS, listed).await, Some(all));
         assert_eq!(run("mset", KEYS, |_, _| "+OK\r\n".into()).await.as_deref(), Some("+OK\r\n"));
-        assert_eq!(run("mget", FIRST_READ_MAX, listed).await, None, "short enough as it is");
+        assert_eq!(run("mget", ARGUMENTS_MAX, listed).await, None, "short enough as it is");
         assert_eq!(run("mset", KEYS + 1, |_, _| "+OK\r\n".into()).await, None, "a value is missing");
-    }
-
-    #[tokio::test]
-    async fn long_values_make_short_slices() {
-        let (value, mut counts) = (format!("$16000\r\n{}\r\n", "x".repeat(16_000)), Vec::new());
-        let listed = |_: usize, keys: Vec<String>| {
-            counts.push(keys.len());
-            format!("*{}\r\n{}", keys.len(), value.repeat(keys.len()))
-        };
-        assert!(run("mget", 400, listed).await == Some(format!("*400\r\n{}", value.repeat(400))));
-        assert_eq!(counts, [[64].as_slice(), &[32; 10], &[16]].concat());
-    }
-
-    #[tokio::test]
-    async fn long_values_behind_short_ones_end_a_slice() {
-        let mut counts = Vec::new();
-        let listed = |_: usize, keys: Vec<String>| {
-            counts.push(keys.len());
-            format!("*{}\r\n{}", keys.len(), "_\r\n".repeat(keys.len()))
-        };
-        run("mget", LONG_FROM + 100, listed).await;
-        assert_eq!(counts, [64, 1024, 1024, 897, 33, 33, 25]);
     }
 
     #[tokio::test]

@@ -2,6 +2,7 @@
 //!
 //! For: running `MGET`, `DEL`, `EXISTS`, `TOUCH`, `UNLINK` and `MSET` key by key, each where it lives.
 //! Each part is atomic; the whole is not, as with any Redis Cluster client.
+//! An `MGET` that has copied much leaves its other keys as tasks, which run with rests between them (`finish`).
 //! Not here: what the parts answer together (`assemble`).
 
 use std::ops::Range;
@@ -17,7 +18,7 @@ use korum_protocol::resp::decode::encode_request;
 use smallvec::SmallVec;
 
 use super::assemble::{element, integer};
-use super::batch::Batch;
+use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::caller::Caller;
 use super::parts::{Combine, Into, TaskRequest};
 use super::route::NOT_SERVED;
@@ -51,7 +52,7 @@ pub(super) fn split(
     if is_mget {
         batch.reply(caller.version).array(args.len() - 1);
     }
-    let mut sum = 0;
+    let (mut sum, start) = (0, batch.last().start);
     for (number, (first, &partition)) in keys.zip(&partitions).enumerate() {
         if number.is_multiple_of(AT_ONCE) {
             let next = partitions[number..].iter().zip((first..).step_by(width)).take(AT_ONCE);
@@ -64,11 +65,14 @@ pub(super) fn split(
         let part = args.pick(&ranges[..=width]);
         let is_here = view.row(partition).primary == Some(node.id());
         batch.scratch.clear();
+        if is_here && is_mget && batch.out.copied_since(start).len() >= COPIED_BYTES_MAX {
+            batch.block(partition);
+            batch.is_resting = true;
+        }
         if is_here && batch.execute(node, partition, spec, &part, caller, Into::Scratch) {
             if is_mget {
                 let (from, until) = (element(&batch.scratch), batch.scratch.mark());
                 batch.out.append_part(&batch.scratch, from, until);
-                let start = batch.last().start;
                 if batch.out.len_since(start) > BULK_BYTES_MAX {
                     return give_up(batch, caller);
                 }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use korum_protocol::map::PartitionId;
-use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
 use super::batch::Batch;
@@ -79,9 +78,13 @@ impl Batch {
             || self.tenure.as_ref().is_some_and(Tenure::is_over)
     }
 
-    /// Takes all turns that it wants. Of a forwarded one, what its `patron` gives up meanwhile stays undone.
-    pub async fn take_turns(&mut self, node: &Arc<Node>, input: &[u8], patron: Option<Patron>) {
-        self.patron = patron;
+    /// For a forwarded one that goes on later: what its `patron` gives up meanwhile stays undone.
+    pub fn set_patron(&mut self, patron: Patron) {
+        self.patron = Some(patron);
+    }
+
+    /// Takes all turns that it wants.
+    pub async fn take_turns(&mut self, node: &Arc<Node>, input: &[u8]) {
         while self.wants_turn() {
             self.take_turn(node, input).await;
         }
@@ -159,8 +162,8 @@ impl Batch {
 
     /// Runs a task, on a thread that serves nobody else. If it cannot run now, it stays pending.
     fn run_lengthy(&mut self, node: &Node, turn: Turn, task: usize, request: &[u8]) {
-        let mut parser = RequestParser::unlimited();
-        let args = parser.whole(request).expect("a task's request was parsed or encoded before");
+        let mut reader = self.reader();
+        let args = reader.of_task(request);
         let Task { command, partition, spec, .. } = self.tasks[task];
         let (caller, began) = (self.commands[command].caller, node.clock().now());
         self.begin_again(node);

@@ -38,7 +38,6 @@ use super::session::{PortKind, Session};
 use super::socket::Socket;
 use crate::admin::stats::Counter;
 use crate::dispatch::keyless::Asker;
-use crate::dispatch::slices::Stride;
 use crate::dispatch::{Batch, alone, blocking};
 use crate::env::Tick;
 use crate::env::random::random;
@@ -83,7 +82,6 @@ pub struct Connection {
     pub(super) output: Rope,
     pub(super) batch: Box<Batch>,
     pub(super) commands_max: usize,
-    pub(super) stride: Stride,
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,
     luck: Luck,
@@ -161,7 +159,6 @@ impl Connection {
             ahead: Ahead::default(),
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
-            stride: Stride::default(),
             heard_bytes: 0,
             luck: Luck::default(),
             batch: Box::new(Batch::new(random())),
@@ -348,9 +345,6 @@ impl Connection {
         let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);
         let copied = fitting(BATCH_COPIED_BYTES, self.output.copied().len());
         let fitting = fitting(BATCH_OUTPUT_BYTES, self.output.len()).min(copied);
-        if self.output.copied().len() > BATCH_COPIED_BYTES {
-            self.stride = Stride::default();
-        }
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
     }
 

@@ -23,6 +23,7 @@
 mod answers;
 mod channel;
 mod glance;
+mod requests;
 mod serve;
 mod waiting;
 

@@ -4,21 +4,22 @@
 //! Not here: everything else about a connection (`connection`), how a command is cut (`dispatch::slices`).
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, key_positions};
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::Args;
-use korum_protocol::resp::request::RequestParser;
-use korum_protocol::rope::Rope;
+use korum_protocol::resp::Request;
+use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use tokio::time::timeout;
 
 use super::clients::{Client, Flag};
 use super::connection::{Connection, READ_BYTES, Refusal};
 use crate::admin::stats::Counter;
-use crate::dispatch::slices::{Slices, copied_bytes};
-use crate::executor::worker_number;
+use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
+use crate::dispatch::slices::Slices;
+use crate::executor::{Effort, aside_if, worker_number};
 use crate::net::socket::Socket;
 use crate::store::Source;
 use crate::store::limit::Scratch;
@@ -31,6 +32,8 @@ const TAIL_PART: usize = 128;
 const GUESS_PART: usize = 8;
 /// Bytes read at once of a large request, a few hundred microseconds.
 const READ_BYTES_MAX: usize = 1 << 20;
+/// What an empty argument takes of a request.
+const ARGUMENT_BYTES_MIN: usize = b"$0\r\n\r\n".len();
 /// While little has come of a request, it gets room for so many times as much.
 const GROWTH: usize = 32;
 /// Bytes that have come of a request after which it gets the room for its present string at once.
@@ -74,28 +77,26 @@ impl Connection {
         self.node.stats.of(worker_number()).add_own(Counter::Commands, 1);
         self.place.client.touch(self.node.clock().now(), spec.full_name);
         let caller = self.session.caller(self.node.config().cluster.consistency);
-        let mut parser = std::mem::take(&mut self.parser);
         if spec.id == CommandId::Exec {
             // It is short, so the parser may have gone on to later requests.
-            parser.whole(&request).expect("a request that was parsed before");
+            self.parser.whole(&request).expect("a request that was parsed before");
         }
-        let args = parser.args(&request);
+        let parsed = Arc::new(self.parser.keep(request.clone()));
+        let args = parsed.args();
         let mut slices = None;
         if !self.session.transaction.queues(spec) {
             self.announce(spec, &args, caller);
-            slices = Slices::of(spec, &args, caller, &self.node.view(), self.stride);
+            slices = Slices::of(spec, &args, caller);
         }
         if let Some(mut slices) = slices {
             let began = self.node.clock().now();
             let mut reply = Rope::new();
-            while let Some(slice) = slices.next(&args, |at| copied_bytes(&self.node, caller, &args, at)).await
-            {
+            while let Some(slice) = slices.next(&args).await {
                 self.run_slice(spec, slice).await;
-                slices.take_reply(&self.output, &mut reply);
-                self.output.clear();
+                slices.take_reply(&std::mem::take(&mut self.output).with_head(), &mut reply);
             }
             drop(source);
-            self.stride = slices.finish(caller, reply, &mut self.output);
+            slices.finish(caller, reply, &mut self.output);
             self.count_call(spec.id, Some(self.node.clock().now().since(began)));
             if self.session.end_command() {
                 self.output.clear();
@@ -110,29 +111,28 @@ impl Connection {
             match self.scratch(spec, &request, is_passed_on).await {
                 Ok(scratch) => {
                     source.copy_out(args.ranges().iter().cloned()).await;
-                    self.run_batch_of_one(spec, &request, &args, source, Portion::Whole(scratch)).await;
+                    self.run_batch_of_one(spec, &request, &parsed, source, Portion::Whole(scratch)).await;
                 }
                 Err(why) => self.answer_refusal(Refusal { spec, why }).await,
             }
         }
-        self.parser = parser;
+        drop(parsed);
         self.node.discard([request].into_iter().collect());
     }
 
     /// Runs a part of a command as a command of its own.
     async fn run_slice(&mut self, spec: &'static CommandSpec, slice: Bytes) {
-        let mut parser = RequestParser::unlimited();
-        let args = parser.whole(&slice).expect("a request that was just encoded");
+        let parsed = Arc::new(reader::parse(&slice).expect("a request that was just encoded"));
         let mut source = Source::of(slice.clone());
-        source.copy_out(args.ranges().iter().cloned()).await;
-        self.run_batch_of_one(spec, &slice, &args, source, Portion::Slice).await;
+        source.copy_out(parsed.args().ranges().iter().cloned()).await;
+        self.run_batch_of_one(spec, &slice, &parsed, source, Portion::Slice).await;
     }
 
     async fn run_batch_of_one(
         &mut self,
         spec: &'static CommandSpec,
         request: &[u8],
-        args: &Args<'_>,
+        parsed: &Arc<Request>,
         source: Source,
         mut portion: Portion,
     ) {
@@ -140,6 +140,8 @@ impl Connection {
         let began = self.node.clock().now();
         self.batch.begin(&self.node);
         self.batch.set_source(source);
+        self.batch.keep(Arc::clone(parsed));
+        let args = &parsed.args();
         let caller = self.session.caller(self.node.config().cluster.consistency);
         let bytes = request.len() + self.queued_bytes();
         if self.session.transaction.queues(spec) {
@@ -160,7 +162,7 @@ impl Connection {
             self.count_calls(done_at.since(began));
         }
         self.answer_batch(request, done_at).await;
-        self.batch.set_source(Source::none());
+        self.batch.let_go();
     }
 
     /// Is there more to write than may wait for a client?
@@ -180,10 +182,22 @@ impl Connection {
         let (socket, client) = (&mut self.socket, &self.place.client);
         let written = {
             let write = async {
+                // A long `MGET` leaves thousands of short pieces, each of which would take a call of the system.
+                let (mut short, mut effort) = (Vec::new(), Effort::default());
                 for piece in &pieces {
-                    write_all(socket, client, piece).await?;
+                    if short.len() + piece.len() >= HELD_BYTES_MIN {
+                        write_all(socket, client, &short).await?;
+                        short.clear();
+                    }
+                    if piece.len() < HELD_BYTES_MIN {
+                        short.extend_from_slice(piece);
+                    } else {
+                        write_all(socket, client, piece).await?;
+                    }
+                    effort.add(Duration::from_nanos(piece.len() as u64));
+                    effort.rest().await;
                 }
-                Ok(())
+                write_all(socket, client, &short).await
             };
             let mut write = std::pin::pin!(write);
             loop {
@@ -214,6 +228,22 @@ impl Connection {
 
     /// Makes room for more input; returns how much of it may be read at once.
     pub(super) async fn make_room(&mut self) -> usize {
+        let most = self.make_room_for_bytes().await;
+        if self.parser.found() < LENGTHY_ARGUMENTS {
+            return most;
+        }
+        if self.parser.lacks_room_for(LENGTHY_ARGUMENTS) {
+            let mut parser = std::mem::take(&mut self.parser);
+            let grow = aside_if(true, move || {
+                parser.make_room_for(LENGTHY_ARGUMENTS);
+                parser
+            });
+            self.parser = Box::pin(grow).await;
+        }
+        most.min(LENGTHY_ARGUMENTS * ARGUMENT_BYTES_MIN)
+    }
+
+    async fn make_room_for_bytes(&mut self) -> usize {
         let (wanted, spare) = (self.parser.wanted(), self.input.capacity() - self.input.len());
         if wanted <= READ_BYTES {
             let is_tail = self.input.len() + wanted >= LARGE_REQUEST_BYTES && spare >= wanted.max(1);

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use korum_protocol::command::{CommandId, CommandSpec, Flags, resolve};
 use korum_protocol::resp::Args;
-use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use crate::dispatch::Batch;
@@ -59,8 +58,7 @@ pub fn note_late(
     ran: impl Fn(CommandId, Duration),
 ) {
     for (request, took) in batch.written_late() {
-        let mut parser = RequestParser::unlimited();
-        if let Some(args) = parser.whole(&input[request]) {
+        if let Some((args, _)) = batch.reader().first(&input[request]) {
             let Ok(spec) = resolve(&args) else { continue };
             ran(spec.id, took);
             note(node, &args, took, || Some(spec), &whose);

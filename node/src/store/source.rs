@@ -15,6 +15,8 @@ use super::item::Item;
 
 /// Bytes copied before other tasks of the thread get their turn: a few hundred microseconds.
 const COPY_BYTES: usize = 1 << 20;
+/// The same for strings that are only looked at.
+const RANGES_AT_ONCE: usize = 64 << 10;
 /// What a string keeps of a buffer beside itself is this part of it at most.
 const REST_PART: usize = 32;
 
@@ -82,7 +84,10 @@ impl Source {
 
     /// Copies the long strings among `ranges` that may not share the buffer; other tasks get their turn meanwhile.
     pub async fn copy_out(&mut self, ranges: impl Iterator<Item = Range<usize>>) {
-        for range in ranges {
+        for (number, range) in (1_usize..).zip(ranges) {
+            if number.is_multiple_of(RANGES_AT_ONCE) {
+                tokio::task::yield_now().await;
+            }
             if range.len() < HELD_BYTES_MIN || self.may_share(range.len()) || range.end > self.buffer.len() {
                 continue;
             }

@@ -3,6 +3,7 @@
 //! For: reading arguments without copying them.
 //! Not here: parsing of the wire (`request`), typed cursors (`command::args`).
 
+use std::num::NonZeroUsize;
 use std::ops::{Index, Range};
 
 /// The arguments of one request; argument 0 is the command's name.
@@ -10,13 +11,20 @@ use std::ops::{Index, Range};
 pub struct Args<'a> {
     buffer: &'a [u8],
     ranges: &'a [Range<usize>],
+    /// Of all arguments, where the parser has added them up.
+    bytes: Option<NonZeroUsize>,
 }
 
 impl<'a> Args<'a> {
     /// `ranges` are positions in `buffer`; the parser made them, so they lie within it.
     #[must_use]
     pub fn new(buffer: &'a [u8], ranges: &'a [Range<usize>]) -> Self {
-        Self { buffer, ranges }
+        Self { buffer, ranges, bytes: None }
+    }
+
+    /// The same, of which it is known that they have so many bytes.
+    pub(super) fn of_bytes(self, bytes: usize) -> Self {
+        Self { bytes: NonZeroUsize::new(bytes), ..self }
     }
 
     /// Number of arguments, the name included.
@@ -42,10 +50,10 @@ impl<'a> Args<'a> {
         self.ranges.iter().map(|range| &self.buffer[range.clone()])
     }
 
-    /// Bytes of all arguments, which are added up for that: there may be a million.
+    /// Bytes of all arguments, which are added up for that unless they are those of a whole request: there may be a million.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.ranges.iter().map(ExactSizeIterator::len).sum()
+        self.bytes.map_or_else(|| self.ranges.iter().map(ExactSizeIterator::len).sum(), NonZeroUsize::get)
     }
 
     /// Where the arguments stand in the buffer of the request.
@@ -60,20 +68,20 @@ impl<'a> Args<'a> {
     where
         'a: 'b,
     {
-        Args { buffer: self.buffer, ranges }
+        Args::new(self.buffer, ranges)
     }
 
     /// The arguments from `start` on, before `end`.
     #[must_use]
     pub fn part(&self, start: usize, end: usize) -> Args<'a> {
         let end = end.min(self.ranges.len());
-        Args { buffer: self.buffer, ranges: &self.ranges[start.min(end)..end] }
+        Args::new(self.buffer, &self.ranges[start.min(end)..end])
     }
 
     /// The arguments from `start` on (to treat `OBJECT ENCODING key` as `ENCODING key`).
     #[must_use]
     pub fn tail(&self, start: usize) -> Args<'a> {
-        Args { buffer: self.buffer, ranges: &self.ranges[start.min(self.ranges.len())..] }
+        Args::new(self.buffer, &self.ranges[start.min(self.ranges.len())..])
     }
 }
 

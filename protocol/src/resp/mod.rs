@@ -20,5 +20,5 @@ pub use error::RequestError;
 pub use inline::words;
 pub use number::integer;
 pub use reply::{ProtocolVersion, ReplyWriter};
-pub use request::{Parsed, RequestLimits, RequestParser};
+pub use request::{Parsed, Request, RequestLimits, RequestParser};
 pub use short::Short;

@@ -18,6 +18,8 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
+
 use super::error::RequestError;
 use super::{Args, inline};
 use crate::limits;
@@ -95,12 +97,36 @@ pub struct RequestParser {
     remaining: usize,
     wanted: usize,
     ranges: Vec<Range<usize>>,
+    /// Of the bulk strings among them.
+    bytes: usize,
     /// Arguments of an inline command, unescaped; `ranges` then point here.
     inline: Vec<u8>,
     is_inline: bool,
     /// Bytes looked at so far, to show that the work is linear.
     #[cfg(test)]
     pub(super) work: usize,
+}
+
+/// A request whose arguments were found, to be kept: finding a million again takes some ten milliseconds.
+#[derive(Debug)]
+pub struct Request {
+    buffer: Bytes,
+    ranges: Vec<Range<usize>>,
+    bytes: usize,
+}
+
+impl Request {
+    /// Its arguments.
+    #[must_use]
+    pub fn args(&self) -> Args<'_> {
+        Args::new(&self.buffer, &self.ranges).of_bytes(self.bytes)
+    }
+
+    /// What they stand in: the request as it came, unless it was inline.
+    #[must_use]
+    pub fn buffer(&self) -> &Bytes {
+        &self.buffer
+    }
 }
 
 impl Default for RequestParser {
@@ -121,6 +147,7 @@ impl RequestParser {
             remaining: 0,
             wanted: 0,
             ranges: Vec::new(),
+            bytes: 0,
             inline: Vec::new(),
             is_inline: false,
             #[cfg(test)]
@@ -162,7 +189,14 @@ impl RequestParser {
     /// The arguments of the request that [`Self::parse`] just found in this same `buffer`.
     #[must_use]
     pub fn args<'a>(&'a self, buffer: &'a [u8]) -> Args<'a> {
-        Args::new(if self.is_inline { &self.inline } else { buffer }, &self.ranges)
+        Args::new(if self.is_inline { &self.inline } else { buffer }, &self.ranges).of_bytes(self.bytes)
+    }
+
+    /// The same as a value of its own; the parser has no arguments any more.
+    #[must_use]
+    pub fn keep(&mut self, buffer: Bytes) -> Request {
+        let buffer = if self.is_inline { std::mem::take(&mut self.inline).into() } else { buffer };
+        Request { buffer, ranges: std::mem::take(&mut self.ranges), bytes: std::mem::take(&mut self.bytes) }
     }
 
     /// After [`Parsed::Incomplete`] inside a bulk string: how many more bytes it needs at least, so
@@ -187,6 +221,23 @@ impl RequestParser {
         if let Stage::Body(length) = self.stage { length } else { 0 }
     }
 
+    /// After [`Parsed::Incomplete`]: how many arguments of the request have come.
+    #[must_use]
+    pub fn found(&self) -> usize {
+        if self.is_midway() { self.ranges.len() } else { 0 }
+    }
+
+    /// After [`Parsed::Incomplete`]: would those be moved if so many `more` came?
+    #[must_use]
+    pub fn lacks_room_for(&self, more: usize) -> bool {
+        self.ranges.capacity() - self.ranges.len() < more.min(self.remaining)
+    }
+
+    /// Moves them now, with room for that, or for as many again.
+    pub fn make_room_for(&mut self, more: usize) {
+        self.ranges.reserve_exact(more.max(self.ranges.len()).min(self.remaining));
+    }
+
     /// After [`Parsed::Incomplete`] in a request that nobody will run: so many bytes at the front of `buffer` are done with.
     /// Parsing goes on without them, to find the request's end; its arguments mean nothing then.
     pub fn shed(&mut self, buffer: &[u8]) -> usize {
@@ -198,6 +249,7 @@ impl RequestParser {
         }
         self.searched = self.searched.saturating_sub(bytes);
         self.ranges.clear();
+        self.bytes = 0;
         bytes
     }
 
@@ -240,6 +292,7 @@ impl RequestParser {
         self.position = 0;
         self.searched = 0;
         self.is_inline = false;
+        self.bytes = 0;
         self.ranges.clear();
         if self.ranges.capacity() > SLOTS_KEPT {
             self.ranges.shrink_to(SLOTS_KEPT);
@@ -279,6 +332,7 @@ impl RequestParser {
             }
             // Grows with the arguments that have really come, never with what a header promises.
             self.ranges.push(self.position..end);
+            self.bytes += length;
             self.position = end + 2;
             self.searched = self.position;
             self.remaining -= 1;

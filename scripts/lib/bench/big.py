@@ -54,6 +54,7 @@ def steps(client, count):
         client.call(*words)
         time.sleep(FREEING_SECONDS)
 
+    wider = [f"wider:{number}" for number in range(1000)]
     yield "nothing", lambda: time.sleep(1)
     yield "SET of 64 MB", lambda: client.call("SET", "big", VALUE)
     yield "GET of it", lambda: client.call("GET", "big")
@@ -78,6 +79,10 @@ def steps(client, count):
     yield "COPY of them", lambda: client.call("COPY", "hash", "{hash}copy")
     yield "RENAME of them", lambda: client.call("RENAME", "hash", "{hash}renamed")
     yield "DEL of both", lambda: remove("DEL", "{hash}copy", "{hash}renamed")
+    pairs = [word for number in range(count // 2) for word in (f"field:{number}", number)]
+    yield "HSET of half as many fields at once", lambda: client.call("HSET", "hash", *pairs)
+    yield "the same HSET in a transaction", lambda: transaction(["HSET", "hash", *pairs])
+    yield "those as arguments of a script", lambda: client.call("EVAL", "return #ARGV", 1, "hash", *pairs)
     yield "RPUSH, 1000 items of 100 B at a time", lambda: fill("RPUSH", "list", lambda _: [VALUE[:100]])
     yield "DEL of that list", lambda: remove("DEL", "list")
     yield "XADD of such items, pipelines of 1000", lambda: [client.pipeline([["XADD", "log", "*", "field", VALUE[:100]]] * AT_ONCE)
@@ -92,6 +97,9 @@ def steps(client, count):
     yield "MGET of 10,000 keys", lambda: client.call("MGET", *(f"key:{number}" for number in range(10_000)))
     yield "SET of as many with 10 KB", lambda: [client.call("SET", f"wide:{number}", VALUE[:10_000]) for number in range(10_000)]
     yield "MGET of those", lambda: client.call("MGET", *(f"wide:{number}" for number in range(10_000)))
+    yield "SET of 1000 with 60 KB", lambda: [client.call("SET", key, VALUE[:60_000]) for key in wider]
+    yield "MGET of those behind 9000 short ones", lambda: client.call("MGET", *(f"key:{number}" for number in range(9000)), *wider)
+    yield "MGET of those alone", lambda: client.call("MGET", *wider)
     yield "SCAN with COUNT of all keys", lambda: client.call("SCAN", 0, "COUNT", count)
     yield "KEYS *", lambda: client.call("KEYS", "*")
     yield "FLUSHALL", lambda: remove("FLUSHALL")

@@ -43,6 +43,16 @@ fn bench() -> Bench {
 }
 
 #[test]
+fn long_values_count_among_many_short_ones() {
+    let mut bench = bench();
+    bench.words(&format!("mset long {}{}", "v".repeat(40_000), numbers(100, 2)));
+    assert_pairs(
+        &bench,
+        &[(&format!("mget{}", " long".repeat(100)), &format!("mget long{}", numbers(100, 1)))],
+    );
+}
+
+#[test]
 fn what_multiplies_a_short_request_counts() {
     let mut bench = bench();
     bench.words(&format!("rpush list{}", numbers(1000, 1)));

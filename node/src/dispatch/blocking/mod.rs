@@ -142,7 +142,7 @@ async fn attempt(
     token: Option<(Token, bool)>,
 ) -> Attempt {
     let mut batch = begin(node, view, request, caller, token, None);
-    batch.take_turns(node, request, None).await;
+    batch.take_turns(node, request).await;
     Attempt::of(node, batch, caller)
 }
 

@@ -47,7 +47,7 @@ impl Blocking<'_> {
         let pending = match asked {
             Asked::Here(mut batch) => {
                 let patience = deadline.since(self.node.clock().now());
-                batch.take_turns(self.node, request, None).await;
+                batch.take_turns(self.node, request).await;
                 if batch.has_pending() {
                     return Step::NotExecuted;
                 }

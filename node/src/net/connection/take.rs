@@ -18,7 +18,9 @@ use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
 use crate::dispatch::transaction::{self, apart};
-use crate::dispatch::{Caller, admit, alone, blocking, functions, glance, rights, scripts, short, track};
+use crate::dispatch::{
+    Caller, admit, alone, blocking, functions, glance, rights, scripts, short, slices, track,
+};
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::ahead::{Next, WORTH_IT, short_requests};
@@ -309,9 +311,7 @@ impl Connection {
                 Fate::Left(After::Alone(spec, length))
             }
             Ok(spec)
-                if length >= LARGE_REQUEST_BYTES
-                    || self.stride.is_outrun(spec, args)
-                    || self.is_large_exec(spec) =>
+                if length >= LARGE_REQUEST_BYTES || slices::are_many(args) || self.is_large_exec(spec) =>
             {
                 Fate::Left(After::Large(spec, length))
             }

@@ -4,7 +4,7 @@
 //! Not here: who waits for them (`forward`), who sends them (`serve`).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
+use korum_protocol::rope::{self, HELD_BYTES_MIN, Rope};
 use smallvec::{SmallVec, smallvec};
 
 use super::FRAME_BYTES;
@@ -14,8 +14,6 @@ use crate::dispatch::Batch;
 const FRAME_HEAD_BYTES: usize = size_of::<u64>() + size_of::<u32>();
 /// Bytes before each reply: its status, and its length.
 const HEAD_BYTES: usize = 1 + size_of::<u32>();
-/// Bytes at the front of a long reply that are kept apart from it: more than its headers have.
-const REPLY_HEAD_BYTES: usize = 64;
 
 const REPLY: u8 = 0;
 const NOT_EXECUTED: u8 = 1;
@@ -67,7 +65,7 @@ impl Answers {
             let (status, length) = take_head(&mut body)?;
             let mut bytes = body.split_to(length);
             // Its head is copied, so that it can be looked at.
-            let mut reply = Rope::from(&bytes.split_to(length.min(REPLY_HEAD_BYTES))[..]);
+            let mut reply = Rope::from(&bytes.split_to(length.min(rope::HEAD_BYTES))[..]);
             reply.push(bytes);
             Some(Answer::of(status, reply))
         };

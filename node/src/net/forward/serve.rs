@@ -1,36 +1,34 @@
 //! The other end of a forward connection: runs what peers forward, and answers.
 //!
 //! For: batches of forwarded requests, answered as soon as each is settled; the goodbye of a node that leaves.
-//! Not here: the frames' form and the sending end (`forward`).
+//! Not here: running one frame (`requests`), the frames' form and the sending end (`forward`).
 
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use korum_protocol::command::{Flags, resolve};
 use korum_protocol::id::NodeId;
 use korum_protocol::peer::piece::{Begun, PIECE_BYTES, SKIPPED, STREAMS_MAX};
 use korum_protocol::resp::request::{Parsed, RequestParser};
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 
-use super::super::ahead::short_requests;
 use super::super::front::Write;
 use super::super::inflow::scratch_for;
-use super::super::measure::{Measure, note_late};
 use super::super::peer::{Cutter, Frame, FrameReader, FrameWriter, PeerConnection, PeerError, Tenure};
 use super::answers::{Answer, encode_answers, encode_batch};
+use super::requests::Requests;
 use super::waiting::Parkings;
 use super::{
     CANCEL, FRAME_BYTES, GLANCE, GOODBYE, REPLIES, REQUESTS, TOLD, WAITING, glance, write_or_add, write_piece,
 };
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::glance::Glancer;
-use crate::dispatch::{Batch, Caller, publish, short, track};
+use crate::dispatch::{Batch, publish, track};
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
+use crate::store::Source;
 use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet, OUT_OF_MEMORY, Scratch};
-use crate::store::{Garbage, Source};
 
 /// Batches that one peer may have waiting here for acknowledgements.
 const WAITING_MAX: usize = 4096;
@@ -107,36 +105,38 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 }
             };
             let mut batch = spare.take().unwrap_or_else(|| Batch::new(random()).within(tenure.clone()));
-            let body = frame.body.clone();
-            let patience = node.config().limits.patience(frame.body.len());
-            let id = run_frame(&node, &mut batch, frame.body, peer.node)?;
-            let requests = if batch.is_closed() { body.slice(HEAD_BYTES..) } else { Bytes::new() };
-            node.discard(Some(body).filter(|body| body.len() > PIECE_BYTES).into_iter().collect::<Garbage>());
-            batch.count_looks(&node);
-            effort.add(batch.effort());
-            if !batch.is_closed() && batch.is_settled(&node, node.clock().now()) {
-                for body in encode_batch(id, &batch) {
-                    replies.send(body).await.map_err(|error| error.to_string())?;
+            let requests = Requests::of(frame.body, peer.node)?;
+            let is_put_off = requests.is_lengthy();
+            if !is_put_off {
+                requests.run(&node, &mut batch, None)?;
+                effort.add(batch.effort());
+                if !batch.is_closed() && batch.is_settled(&node, node.clock().now()) {
+                    let bodies = encode_batch(requests.id, &batch);
+                    requests.discard(&node);
+                    for body in bodies {
+                        replies.send(body).await.map_err(|error| error.to_string())?;
+                    }
+                    batch.put_away(FRAME_BYTES);
+                    spare = Some(batch);
+                    continue;
                 }
-                batch.put_away(FRAME_BYTES);
-                spare = Some(batch);
-                continue;
             }
             let permit = Arc::clone(&permits).acquire_owned().await.map_err(|error| error.to_string())?;
-            let patron = batch.wants_turn().then(|| parkings.patron(id));
+            if is_put_off || batch.wants_turn() {
+                batch.set_patron(parkings.patron(requests.id));
+            }
             let (node, replies) = (Arc::clone(&node), replies.clone());
             tokio::spawn(async move {
-                if patron.is_some() {
-                    batch.take_turns(&node, &requests, patron).await;
-                    batch.count_looks(&node);
-                }
-                scratch.give_way();
-                let deadline = node.clock().now() + patience;
-                batch.settle_forwarded(&node, deadline).await;
-                let whose = || ("forwarded".to_owned(), String::new());
-                // The node that took the request in counts it.
-                note_late(&node, &batch, &requests, whose, |_, _| {});
-                for body in encode_batch(id, &batch) {
+                let id = requests.id;
+                let bodies =
+                    if is_put_off && let Err(reason) = requests.parse_and_run(&node, &mut batch).await {
+                        tracing::info!(peer = ?peer_node, %reason, "forwarded requests were not run");
+                        encode_answers(id, &[Answer::Unknown])
+                    } else {
+                        requests.finish(&node, &mut batch, &mut scratch).await;
+                        encode_batch(id, &batch)
+                    };
+                for body in bodies {
                     // A receiver that is gone means that the connection is.
                     let _ = replies.send(body).await;
                 }
@@ -234,74 +234,6 @@ fn run_told(node: &Node, peer: NodeId, number: u64, body: &Bytes) -> Result<(), 
         start += consumed;
     }
     Ok(())
-}
-
-/// Runs one frame's requests, as far as they can run at once.
-fn run_frame(node: &Arc<Node>, batch: &mut Batch, mut body: Bytes, peer: NodeId) -> Result<u64, String> {
-    // One that came in pieces is an allocation of its own.
-    let is_large = body.len() > PIECE_BYTES;
-    let id = body.try_get_u64().map_err(|error| error.to_string())?;
-    let mut caller = [0; CALLER_BYTES];
-    body.try_copy_to_slice(&mut caller).map_err(|error| error.to_string())?;
-    let caller = Caller::forwarded(caller, peer).ok_or("unknown kind of caller")?;
-    // The node that took the request in has checked it against its limits.
-    let mut parser = RequestParser::unlimited();
-    let mut start = 0;
-    // What comes behind something that is handed back is handed back too: it would overtake it.
-    let (mut hands_back, reply_bytes_max) = (false, node.live.forwarded_reply_bytes());
-    let takes_short_rows = !is_large && caller.database == 0 && !node.live.measures(true);
-    batch.begin(node);
-    if is_large {
-        batch.set_source(Source::of(body.clone()));
-    }
-    while start < body.len() {
-        if takes_short_rows && !hands_back && batch.takes_short_rows(caller) {
-            let view = node.view_guard();
-            let mut requests = short::Requests::new();
-            short_requests(&body, start, usize::MAX, &mut requests);
-            if batch.run_short(node, &view, &requests, caller) > 0 {
-                start = batch.input_end();
-                continue;
-            }
-        }
-        match parser.parse(&body[start..]) {
-            Ok(Parsed::Request { consumed }) => {
-                let range = start..start + consumed;
-                let args = parser.args(&body[range.clone()]);
-                let view = node.view_guard();
-                batch.open(range, caller);
-                let spec = resolve(&args);
-                // Nobody would send a message again.
-                let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
-                hands_back |= batch.reply_bytes() >= reply_bytes_max
-                    || batch.is_closed()
-                    || is_sent_again && batch.is_tired(node);
-                if !hands_back {
-                    let measure = match &spec {
-                        Ok(spec) => Measure::begin(node, spec, &args),
-                        Err(_) => Measure::begin_any(node, false),
-                    };
-                    batch.run_forwarded(node, &view, &spec, &args, caller);
-                    if !batch.is_put_off() {
-                        let whose = || ("forwarded".to_owned(), String::new());
-                        batch.took(measure.end(node, &args, || spec.ok(), whose));
-                    }
-                    hands_back = batch.is_handed_back();
-                } else {
-                    batch.hand_back();
-                }
-                start += consumed;
-            }
-            Ok(Parsed::Empty { .. } | Parsed::Incomplete) | Err(_) => return Err("malformed requests".into()),
-        }
-    }
-    if body.is_empty() {
-        return Err("a frame without requests".into());
-    }
-    if !batch.wants_turn() {
-        batch.set_source(Source::none());
-    }
-    Ok(id)
 }
 
 #[cfg(test)]
