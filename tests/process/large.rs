@@ -183,6 +183,29 @@ fn a_slice_whose_keys_are_all_of_one_slot_may_be_lengthy() {
 }
 
 #[test]
+fn an_mget_that_rests_is_one_call_and_has_a_longest_reply() {
+    let _alone = alone();
+    let cluster = Cluster::start(2);
+    let mut client = cluster.client(0);
+    client.patience(Duration::from_secs(60)).expect("a deadline");
+    let [short, long, far] =
+        [("short", 0), ("long", 0), ("far", 1)].map(|(name, at)| cluster.key_of(name, at));
+    for (key, bytes) in [(&short, 60_000), (&long, 8 << 20), (&far, 8 << 20)] {
+        assert!(client.call(&format!("SET {key} {}", "v".repeat(bytes))).expect("SET").is_ok());
+    }
+    let times = |key: &str, times| format!(" {key}").repeat(times);
+    let mut mget = |keys: String| client.call(&format!("MGET none{keys}")).expect("MGET");
+    for count in [20, 1100] {
+        assert_eq!(mget(times(&short, count)).items().len(), 1 + count);
+    }
+    for keys in [times(&long, 70), times(&short, 20) + &times(&long, 70), times(&long, 60) + &times(&far, 10)]
+    {
+        assert!(mget(keys).error().is_some_and(|text| text.contains("too large")));
+    }
+    assert!(client.call("INFO commandstats").expect("INFO").text().contains("cmdstat_mget:calls=5,"));
+}
+
+#[test]
 fn a_request_of_very_many_arguments_runs_once_wherever_it_is_asked() {
     const ITEMS: i64 = 200_000;
     let _alone = alone();

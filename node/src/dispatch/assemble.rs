@@ -10,6 +10,7 @@ use korum_protocol::rope::{Mark, Rope};
 use super::batch::Batch;
 use super::everywhere::scan_cursor;
 use super::parts::{Combine, CommandReply, Failure, Task, TaskState};
+use crate::command::string::REPLY_TOO_LARGE;
 use crate::net::forward::Answer;
 
 pub(super) const UNKNOWN: &str = "UNKNOWN the outcome is unknown: the write may or may not have been done; read the key before repeating it";
@@ -184,6 +185,7 @@ impl Batch {
                     None => writer.null(),
                 }
             }
+            Combine::TooLarge => writer.error(REPLY_TOO_LARGE),
             Combine::AllOk => match replies.find(|(_, reply)| reply.copied().first() == Some(&b'-')) {
                 Some((_, error)) => writer.raw(error.copied()),
                 None => writer.ok(),

@@ -48,7 +48,7 @@ pub(super) const KEY_TOO_LONG: &str = "ERR the key is too long; keys have at mos
 const TIMED_EFFORT: Duration = Duration::from_micros(20);
 
 /// Bytes of the values of an `MGET` that are copied in one go: about a millisecond.
-pub(super) const COPIED_BYTES_MAX: usize = 1 << 20;
+pub(super) const COPIED_BYTES_MAX: usize = 512 << 10;
 /// Beyond those, its values are held from so many bytes on; shorter ones add up to as much again in a slice.
 const HELD_ELEMENT_BYTES_MIN: usize = COPIED_BYTES_MAX / ARGUMENTS_MAX;
 
@@ -395,10 +395,11 @@ impl Batch {
         })
     }
 
-    /// Will another thread run the last command, or write its reply? It is counted and measured then.
+    /// Will the last command run later or on another thread, or have its reply written there? It is counted and measured then.
     #[must_use]
     pub fn is_put_off(&self) -> bool {
         !self.later.is_empty()
+            || self.is_resting
             || self.wanted.as_ref().is_some_and(|wanted| wanted.lengthy.is_some())
             || self.unjoined.as_ref().is_some_and(|unjoined| unjoined.is_here)
     }
@@ -406,7 +407,7 @@ impl Batch {
     /// It takes no more commands: they would overtake the last one, or be held up by it.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        !self.later.is_empty() || self.wants_turn() || self.unjoined.is_some()
+        !self.later.is_empty() || self.is_resting || self.wants_turn() || self.unjoined.is_some()
     }
 
     /// How long its commands and the copying of their replies have taken, as far as is known without a look at the clock.

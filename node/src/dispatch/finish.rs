@@ -93,11 +93,7 @@ impl Batch {
         let (mut pause, mut has_progressed) = (LOOK_SOON, true);
         loop {
             self.confirm(node);
-            while std::mem::take(&mut self.is_resting) {
-                tokio::task::yield_now().await;
-                self.run_pending(node, input);
-                self.confirm(node);
-            }
+            self.run_with_rests(node, input).await;
             let view = node.view();
             // Replies that cannot be written yet would add up. While a node does not answer, that has to be.
             let is_full = has_progressed && self.task_bytes >= most;
@@ -107,6 +103,7 @@ impl Batch {
             for round in sent {
                 has_progressed |= self.receive(node, round, deadline).await;
             }
+            self.bound_values();
             let Some(pending) = self.first_pending() else { break };
             if self.wants_turn() {
                 self.take_turn(node, input).await;
@@ -144,15 +141,33 @@ impl Batch {
         deadline
     }
 
+    /// Goes on with what was left only so that others get the thread.
+    async fn run_with_rests(&mut self, node: &Node, input: &[u8]) {
+        while std::mem::take(&mut self.is_resting) {
+            tokio::task::yield_now().await;
+            let began = node.clock().now();
+            self.run_pending(node, input);
+            self.confirm(node);
+            // One that has copied so much has ended its batch.
+            self.note_late(self.commands.len() - 1, node.clock().now().since(began));
+        }
+    }
+
+    /// A command has taken so much longer than is known, unless it was counted already.
+    pub(super) fn note_late(&mut self, command: usize, took: Duration) {
+        match self.late.last_mut() {
+            _ if self.commands[command].counted != Counted::Nothing => {}
+            Some((last, all)) if *last == command => *all += took,
+            _ => self.late.push((command, took)),
+        }
+    }
+
     /// Has the replies written that take long, one after the other, where nobody waits for that.
     pub(super) async fn write_later(&mut self, node: &Node) {
         for (task, later) in std::mem::take(&mut self.later) {
             let began = node.clock().now();
             let written = blocking(move || later.write()).await;
-            let command = self.tasks[task].command;
-            if self.commands[command].counted == Counted::Nothing {
-                self.late.push((command, node.clock().now().since(began)));
-            }
+            self.note_late(self.tasks[task].command, node.clock().now().since(began));
             match written {
                 Ok(reply) => self.tasks[task].state = TaskState::Done(reply),
                 Err(_) => self.fail_task(task, Failure::Down),

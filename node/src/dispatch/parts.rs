@@ -69,6 +69,8 @@ pub(super) enum Combine {
     },
     /// The first task's reply that is not null, from the one with this number on.
     Any(usize),
+    /// An error: it would be longer than a reply may be.
+    TooLarge,
 }
 
 /// Why a command has no reply of its own.
@@ -93,6 +95,13 @@ pub(super) struct Task {
     pub spec: &'static CommandSpec,
     pub partition: PartitionId,
     pub state: TaskState,
+}
+
+impl Task {
+    /// Of its reply, if that has come.
+    pub fn reply_bytes(&self) -> usize {
+        if let TaskState::Done(reply) = &self.state { reply.len() } else { 0 }
+    }
 }
 
 /// The bytes of a task's request.

@@ -14,15 +14,15 @@ use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::encode_request;
+use korum_protocol::rope::Rope;
 
 use smallvec::SmallVec;
 
 use super::assemble::{element, integer};
 use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::caller::Caller;
-use super::parts::{Combine, Into, TaskRequest};
+use super::parts::{Combine, Into, Task, TaskRequest, TaskState};
 use super::route::NOT_SERVED;
-use crate::command::string::REPLY_TOO_LARGE;
 use crate::node::Node;
 use crate::store::row::AT_ONCE;
 
@@ -74,7 +74,7 @@ pub(super) fn split(
                 let (from, until) = (element(&batch.scratch), batch.scratch.mark());
                 batch.out.append_part(&batch.scratch, from, until);
                 if batch.out.len_since(start) > BULK_BYTES_MAX {
-                    return give_up(batch, caller);
+                    return batch.refuse_as_too_large(batch.commands.len() - 1);
                 }
             } else if batch.scratch.copied().starts_with(b"-") {
                 // As of a part that ran elsewhere: it is the command's answer.
@@ -108,10 +108,29 @@ pub(super) fn split(
     };
 }
 
-/// The opened command only reads, and its reply grows too large: it is answered with an error instead.
-fn give_up(batch: &mut Batch, caller: Caller) {
-    let (command, start) = (batch.commands.len() - 1, batch.last().start);
-    batch.out.truncate(start);
-    batch.tasks.retain(|task| task.command != command);
-    batch.reply(caller.version).error(REPLY_TOO_LARGE);
+impl Batch {
+    /// Gives up each `MGET` whose tasks have brought more than a reply may have. None may be on its way.
+    pub(super) fn bound_values(&mut self) {
+        if self.task_bytes + self.out.len() <= BULK_BYTES_MAX {
+            return;
+        }
+        let is_too_large = |tasks: &&[Task]| {
+            let command = tasks[0].command;
+            let here = |at: usize| self.commands.get(at).map_or(0, |it| self.out.len_since(it.start));
+            let brought: usize = tasks.iter().map(Task::reply_bytes).sum();
+            tasks[0].is_element && here(command) - here(command + 1) + brought > BULK_BYTES_MAX
+        };
+        let by_command = self.tasks.chunk_by(|one, next| one.command == next.command);
+        let commands: Vec<usize> = by_command.filter(is_too_large).map(|tasks| tasks[0].command).collect();
+        commands.into_iter().for_each(|command| self.refuse_as_too_large(command));
+    }
+
+    /// An `MGET` reads no more, and is answered with an error.
+    fn refuse_as_too_large(&mut self, command: usize) {
+        for task in self.tasks.iter_mut().filter(|task| task.command == command) {
+            self.task_bytes = self.task_bytes.saturating_sub(task.reply_bytes());
+            task.state = TaskState::Done(Rope::new());
+        }
+        self.commands[command].combine = Combine::TooLarge;
+    }
 }

@@ -14,7 +14,7 @@ use korum_protocol::rope::Rope;
 
 use super::batch::Batch;
 use super::forwarded::is_unit;
-use super::parts::{Counted, Into, Task, TaskState};
+use super::parts::{Into, Task, TaskState};
 use super::room::{Need, RoomMade};
 use crate::env::random::random;
 use crate::executor::blocking;
@@ -177,13 +177,7 @@ impl Batch {
         let reply = std::mem::take(&mut self.scratch).into_held();
         self.tasks[task].state =
             TaskState::Done(self.means.later.take().map_or(reply, |later| later.write()));
-        if self.commands[command].counted == Counted::Nothing {
-            let took = node.clock().now().since(began);
-            match self.late.last_mut() {
-                Some((last, all)) if *last == command => *all += took,
-                _ => self.late.push((command, took)),
-            }
-        }
+        self.note_late(command, node.clock().now().since(began));
         // The worker would need long to give back what they have grown to.
         self.effects = Default::default();
     }

@@ -160,6 +160,9 @@ impl Connection {
         if matches!(portion, Portion::Whole(_)) {
             self.end_command();
             self.count_calls(done_at.since(began));
+        } else {
+            // Else a slice that was put off would count as a call of its own.
+            self.batch.called(spec.id, None);
         }
         self.answer_batch(request, done_at).await;
         self.batch.let_go();
