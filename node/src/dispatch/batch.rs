@@ -387,7 +387,8 @@ impl Batch {
             return TaskState::Done(TOO_MUCH.into());
         }
         self.task_bytes += reply.len();
-        let is_held = self.tasks[task].is_element && self.task_bytes > COPIED_BYTES_MAX;
+        let is_held =
+            self.tasks[task].is_element && self.task_bytes + self.out.copied().len() > COPIED_BYTES_MAX;
         TaskState::Done(if is_held {
             reply.into_held_from(HELD_ELEMENT_BYTES_MIN).with_head()
         } else {

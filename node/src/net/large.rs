@@ -93,7 +93,12 @@ impl Connection {
             let mut reply = Rope::new();
             while let Some(slice) = slices.next(&args).await {
                 self.run_slice(spec, slice).await;
-                slices.take_reply(&std::mem::take(&mut self.output).with_head(), &mut reply);
+                self.output = std::mem::take(&mut self.output).with_head();
+                if self.output.len() >= WRITE_BYTES {
+                    tokio::task::yield_now().await;
+                }
+                slices.take_reply(&self.output, &mut reply);
+                self.output.clear();
             }
             drop(source);
             slices.finish(caller, reply, &mut self.output);

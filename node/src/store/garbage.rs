@@ -13,7 +13,7 @@ pub const LARGE_VALUE_BYTES: usize = 64 << 10;
 /// free at once: they come and go by the gigabyte, and the next ones use the same memory.
 const LONG_BUFFER_BYTES: usize = 1 << 20;
 /// Of many shorter ones that go together, only so many bytes are freed at once.
-const DROPPED_BYTES_MAX: usize = 16 << 20;
+const DROPPED_BYTES_MAX: usize = 4 << 20;
 
 /// Removed content; dropping it may take long.
 #[derive(Default, Debug)]
