@@ -1,12 +1,13 @@
-//! How long the answer of a pop may be.
+//! How long an answer may be.
 //!
 //! For: refusing, before anything is removed, to pop several items whose answer would close its client, and so be lost, or
-//! take a full node far over its limit.
+//! take a full node far over its limit; and giving up an answer that names the same again and again, before it is whole.
 //! Not here: closing clients that hold too much (`net::hoard`), how much memory is free (`store::limit`).
 //!
 //! A single item is never refused: a queue would be stuck behind it.
 
 use korum_protocol::command::CommandId;
+use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Mark;
 
@@ -24,6 +25,10 @@ const COPIED_PART: u64 = 4;
 const SPARE_PART: usize = 8;
 /// About what stands around an item in an answer, bytes.
 pub(super) const AROUND_BYTES: usize = 10;
+/// For a script an item is there as an answer, decoded, in Lua, and as an effect.
+const SCRIPT_TIMES: usize = 4;
+/// What it takes in these places beside its bytes.
+const SCRIPT_AROUND_BYTES: usize = 96;
 
 /// What an answer may take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,11 +36,12 @@ pub struct Allowance {
     bytes: u64,
     /// Of these, new memory: long items are handed on as they are.
     copied_bytes: u64,
+    is_for_script: bool,
 }
 
 impl Allowance {
     /// Nothing is refused.
-    pub const ANY: Self = Self { bytes: u64::MAX, copied_bytes: u64::MAX };
+    pub const ANY: Self = Self { bytes: u64::MAX, copied_bytes: u64::MAX, is_for_script: false };
 
     /// Where all `clients` may hold so many bytes, and so many are `free` under the memory limit.
     #[must_use]
@@ -43,7 +49,20 @@ impl Allowance {
         Self {
             bytes: clients - clients / OTHERS_PART,
             copied_bytes: free.saturating_add(clients / COPIED_PART),
+            is_for_script: false,
         }
+    }
+
+    /// For a command of a script.
+    #[must_use]
+    pub fn in_script(self) -> Self {
+        Self { is_for_script: self != Self::ANY, ..self }
+    }
+
+    /// Bytes of the longest answer: it has to fit in a frame between nodes, and not to close its client.
+    #[must_use]
+    pub fn longest(self) -> usize {
+        self.bytes.min(BULK_BYTES_MAX as u64) as usize
     }
 
     /// What is left behind all that was answered since `start`.
@@ -55,6 +74,7 @@ impl Allowance {
         Self {
             bytes: self.bytes.saturating_sub(reply.written_since(start) as u64),
             copied_bytes: self.copied_bytes.saturating_sub(reply.copied_since(start) as u64),
+            ..self
         }
     }
 
@@ -78,7 +98,9 @@ impl Allowance {
                 Item::Held(bytes) if reply.holds() => held += bytes.len(),
                 Item::Held(_) | Item::Plain(_) => copied += item.len(),
             }
-            if before > 0 && (copied as u64 > self.copied_bytes || (copied + held) as u64 > self.bytes) {
+            let taken =
+                if self.is_for_script { SCRIPT_TIMES * copied + SCRIPT_AROUND_BYTES * before } else { copied };
+            if before > 0 && (taken as u64 > self.copied_bytes || (copied + held) as u64 > self.bytes) {
                 return Err(TOO_MANY.into());
             }
         }
@@ -90,10 +112,11 @@ impl Allowance {
 /// Does this command ask its [`Allowance`]? That is found anew only for those that do.
 #[must_use]
 #[inline]
-pub fn may_pop_several(id: CommandId, args: &Args<'_>) -> bool {
+pub fn asks_allowance(id: CommandId, args: &Args<'_>) -> bool {
     use CommandId::*;
-    args.len() > 2
-        && matches!(id, LPop | RPop | LMPop | BlMPop | SPop | ZPopMin | ZPopMax | ZMPop | BzMPop | HGetDel)
+    let pops = matches!(id, LPop | RPop | LMPop | BlMPop | SPop | ZPopMin | ZPopMax | ZMPop | BzMPop | HGetDel);
+    let may_repeat = matches!(id, MGet | HMGet | SRandMember | HRandField | ZRandMember | Sort | SortRo);
+    args.len() > 2 && (pops || may_repeat)
 }
 
 #[cfg(test)]
@@ -121,6 +144,36 @@ mod tests {
         let is_refused = bench.words(&line.replace('#', &count.to_string())) == format!("-{TOO_MANY}|");
         assert_eq!(is_refused, bench.count == 0 && bench.notices.is_empty(), "{line} with {count}");
         is_refused
+    }
+
+    #[test]
+    fn an_answer_that_repeats_what_is_stored_ends_at_what_clients_may_hold() {
+        let (mut bench, _) = filled(1000);
+        bench.words(&format!("set k {}", "v".repeat(1000)));
+        for line in [
+            format!("mget{}", " k".repeat(40)),
+            format!("hmget h{}", " 1".repeat(40)),
+            "srandmember s -40".to_owned(),
+            "zrandmember z -40".to_owned(),
+            "hrandfield h -40 withvalues".to_owned(),
+            "sort l alpha".to_owned(),
+            format!("eval return{{{}}} 0 {}", "ARGV[1],".repeat(40), "v".repeat(1000)),
+        ] {
+            for (clients, is_refused) in [(40_000, true), (50_000, false)] {
+                bench.allowance = Allowance::new(clients, 0);
+                assert_eq!(bench.words(&line).contains("too large"), is_refused, "{line:.20} with {clients}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_script_may_pop_less_since_it_copies_more() {
+        let (mut bench, _) = filled(1000);
+        bench.allowance = Allowance::new(100_000, 0);
+        let mut pop = |count| bench.words(&format!("eval return#redis.call('lpop','l',{count}) 1 l"));
+        assert!(pop(7).starts_with("-OOM the answer"));
+        assert_eq!(pop(6), ":6|");
+        assert!(bench.words("lpop l 20").starts_with("*20|"));
     }
 
     #[test]

@@ -89,10 +89,10 @@ pub fn hget(call: &mut Call<'_>) {
 /// `HMGET key field …`
 pub fn hmget(call: &mut Call<'_>) {
     call.answer(|call| {
-        let (place, args) = (call.place(1), call.args);
+        let (place, args, longest) = (call.place(1), call.args, call.allowance.longest());
         let (hash, reply) = call.read_beside::<Hash>(place)?;
         let items = args.iter().skip(2).map(|field| hash.and_then(|hash| hash.item(field)));
-        reply_items(reply, args.len() - 2, items)
+        reply_items(reply, longest, args.len() - 2, items)
     });
 }
 

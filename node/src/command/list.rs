@@ -4,6 +4,8 @@
 //! Not here: how a list is kept (`store::list`).
 //! Next: `position` searches, `transfer` takes items from one list to another, or from one of several.
 
+use korum_protocol::limits::BULK_BYTES_MAX;
+
 use super::allowance::AROUND_BYTES;
 use super::args::{integer, is, wrong_number};
 use super::{Call, SYNTAX_ERROR, Stop, reply_item, reply_items};
@@ -170,7 +172,7 @@ fn take_out(call: &mut Call<'_>, place: Place<'_>, end: End, count: usize) -> Re
     let Some(list) = list else { return Ok(()) };
     let count = count.min(list.len());
     allowance.admit(reply, end.items(list).take(count), AROUND_BYTES)?;
-    reply_items(reply, count, end.items(list))?;
+    reply_items(reply, BULK_BYTES_MAX, count, end.items(list))?;
     if count == list.len() {
         // Not piece by piece: what is large is dropped where nobody waits.
         call.delete(place);
@@ -215,7 +217,7 @@ pub fn lrange(call: &mut Call<'_>) {
         let (start, count) = range(start, stop, list.found.map_or(0, ListRef::len));
         list.answer(count, move |list, reply| {
             let items = list.into_iter().flat_map(|list| list.items_from(start));
-            if let Err(text) = reply_items(reply, count, items) {
+            if let Err(text) = reply_items(reply, BULK_BYTES_MAX, count, items) {
                 reply.error(&text);
             }
         });

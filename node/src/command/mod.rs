@@ -109,7 +109,7 @@ pub struct Call<'a> {
     pub growth_max: u64,
     /// Where a write gets memory that was not foreseen; none without a limit.
     pub leeway: Option<&'a dyn Leeway>,
-    /// How long the answer of a pop may be.
+    /// How long its answer may be, if it [asks that](allowance::asks_allowance).
     pub allowance: Allowance,
     /// The worker's source of chance.
     pub random: &'a mut Random,
@@ -403,17 +403,19 @@ fn reply_item<'i>(reply: &mut ReplyWriter<'_>, item: impl Into<Option<Item<'i>>>
     }
 }
 
-/// Writes a head, and behind it a part for each item; nothing, if that would be longer than a reply may be.
+/// Writes a head, and behind it a part for each item; nothing, if items are left behind `longest` bytes.
 fn reply_bounded<T>(
     reply: &mut ReplyWriter<'_>,
+    longest: usize,
     head: impl FnOnce(&mut ReplyWriter<'_>),
     items: impl Iterator<Item = T>,
     part: impl Fn(&mut ReplyWriter<'_>, T),
 ) -> Result<(), Stop> {
     let start = reply.mark();
     head(reply);
+    let first = reply.mark();
     for item in items {
-        if reply.written_since(start) > BULK_BYTES_MAX {
+        if reply.written_since(first) > longest {
             reply.take_back(start);
             return Err(string::REPLY_TOO_LARGE.into());
         }
@@ -425,10 +427,11 @@ fn reply_bounded<T>(
 /// The same, for an array of the first `count` items.
 fn reply_items<'i>(
     reply: &mut ReplyWriter<'_>,
+    longest: usize,
     count: usize,
     items: impl Iterator<Item = impl Into<Option<Item<'i>>>>,
 ) -> Result<(), Stop> {
-    reply_bounded(reply, |reply| reply.array(count), items.take(count), |reply, item| reply_item(reply, item))
+    reply_bounded(reply, longest, |reply| reply.array(count), items.take(count), |reply, item| reply_item(reply, item))
 }
 
 /// Writes a string as a bulk string.

@@ -15,7 +15,7 @@ impl Call<'_> {
     #[must_use]
     pub fn want(&self, more: usize) -> Want {
         let held = self.keyspace.memory_bytes() + self.effects.memory_bytes();
-        Want { held, more, goes_on: self.effects.count() > 0 }
+        Want { held, more, maybe: 0, has_written: self.effects.count() > 0 }
     }
 
     /// The collection of a key that the caller has looked at, beside which the call may still be read.
@@ -37,7 +37,10 @@ impl Call<'_> {
     }
 
     /// The same for so many bytes that are there once.
-    pub(super) fn room_for(&self, bytes: usize) -> Result<(), Stop> {
+    ///
+    /// # Errors
+    /// With the text of the reply.
+    pub fn room_for(&self, bytes: usize) -> Result<(), Stop> {
         let Some(leeway) = self.leeway.filter(|_| bytes >= HELD_BYTES_MIN) else { return Ok(()) };
         leeway.grant(self.want(bytes)).map(drop).map_err(|_| OUT_OF_MEMORY.into())
     }

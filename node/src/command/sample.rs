@@ -93,6 +93,7 @@ impl Sample {
         item: impl Fn(C::Ref<'_>, usize, &mut ReplyWriter<'_>) + Send + 'static,
     ) -> Result<(), Stop> {
         let (place, mut random) = (call.place(1), Random::from_rng(call.random));
+        let longest = call.allowance.longest();
         let collection = call.read_whole::<C>(place)?;
         let len = collection.found.map_or(0, C::count);
         if self.is_too_large(len) {
@@ -102,7 +103,7 @@ impl Sample {
             let Some(found) = found else { return open(0, reply) };
             let (head, indexes) =
                 (|reply: &mut ReplyWriter<'_>| open(self.size(len), reply), self.indexes(len, &mut random));
-            if let Err(text) = reply_bounded(reply, head, indexes, |reply, index| item(found, index, reply)) {
+            if let Err(text) = reply_bounded(reply, longest, head, indexes, |reply, index| item(found, index, reply)) {
                 reply.error(&text);
             }
         });

@@ -12,7 +12,7 @@ use korum_protocol::id::Position;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
-use super::allowance::may_pop_several;
+use super::allowance::asks_allowance;
 use super::string::REPLY_TOO_LARGE;
 use super::unit::Unit;
 use super::{Call, Names, SYNTAX_ERROR};
@@ -77,7 +77,7 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
                 run(call, spec, args, &names, marks_access);
                 let has_failed = call.reply.is_error_since(before);
                 call.looks.ran(spec.id, has_failed);
-                if may_pop_several(spec.id, &args) {
+                if asks_allowance(spec.id, &args) {
                     call.allowance = call.allowance.behind(&call.reply, before);
                 }
             }

@@ -103,7 +103,7 @@ impl Batch {
             for round in sent {
                 has_progressed |= self.receive(node, round, deadline).await;
             }
-            self.bound_values();
+            self.bound_values(node);
             let Some(pending) = self.first_pending() else { break };
             if self.wants_turn() {
                 self.take_turn(node, input).await;
@@ -148,6 +148,7 @@ impl Batch {
             let began = node.clock().now();
             self.run_pending(node, input);
             self.confirm(node);
+            self.bound_values(node);
             // One that has copied so much has ended its batch.
             self.note_late(self.commands.len() - 1, node.clock().now().since(began));
         }

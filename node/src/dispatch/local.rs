@@ -22,7 +22,7 @@ use super::room::{Need, RoomMade, Which, allowance, room_for, scratch_of_request
 use super::route::Port;
 use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
-use crate::command::allowance::may_pop_several;
+use crate::command::allowance::asks_allowance;
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::records::keeps_records;
 use crate::command::{LENGTHY, Names, Prospect};
@@ -116,7 +116,7 @@ impl Batch {
         if is_unit(spec.id) {
             self.means.growth_max = node.room_at_most();
         }
-        if is_unit(spec.id) || may_pop_several(spec.id, args) {
+        if is_unit(spec.id) || asks_allowance(spec.id, args) {
             self.means.allowance = allowance(node);
         }
         let visit =
@@ -234,7 +234,7 @@ impl Batch {
         call.leeway = leeway;
         execute::run_on(spec.id, &mut call, &mut partition.history);
         if let Some(denial) = leeway.and_then(Leeway::denial) {
-            debug_assert_eq!(self.effects.count(), 0, "what has written goes on");
+            debug_assert_eq!(self.effects.count(), 0, "what has written is not denied");
             self.effects.notices.clear();
             if denial != Denied::NoRoom {
                 out.truncate(start);

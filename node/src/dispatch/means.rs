@@ -23,7 +23,7 @@ pub(super) struct Means {
     pub is_full: bool,
     /// As [`Call::growth_max`], for the last script.
     pub growth_max: u64,
-    /// As [`Call::allowance`], for the last command that may pop.
+    /// As [`Call::allowance`], for the last command that asks it.
     pub allowance: Allowance,
     /// What the requests are parts of, where long strings of them may be kept.
     pub source: Source,

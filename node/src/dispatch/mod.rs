@@ -30,7 +30,7 @@ pub mod batch;
 pub mod reader;
 mod place;
 mod local;
-mod room;
+pub mod room;
 pub mod short;
 pub mod glance;
 mod forwarded;

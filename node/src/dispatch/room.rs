@@ -176,8 +176,9 @@ pub(super) fn scratch_of_request(spec: &CommandSpec, args: &Args<'_>) -> usize {
     if is_unit(spec.id) { ARGUMENT_COPIES * args.bytes() } else { 0 }
 }
 
-/// How long the answer of a pop may be now.
-pub(super) fn allowance(node: &Node) -> Allowance {
+/// How long an answer may be now.
+#[must_use]
+pub fn allowance(node: &Node) -> Allowance {
     match (node.live.maxmemory_clients(), node.live.maxmemory()) {
         (0, _) => Allowance::ANY,
         (clients, 0) => Allowance::new(clients, u64::MAX),

@@ -7,7 +7,6 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
-use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::decode::encode_header;
 use korum_protocol::resp::{Args, ReplyWriter};
@@ -97,8 +96,8 @@ impl Slices {
         Some(slice.freeze())
     }
 
-    /// Takes the reply of the slice that ran; `reply` becomes that of the whole.
-    pub fn take_reply(&mut self, slice: &Rope, reply: &mut Rope) {
+    /// Takes the reply of the slice that ran; `reply` becomes that of the whole, or an error if it is over `longest` bytes.
+    pub fn take_reply(&mut self, slice: &Rope, reply: &mut Rope, longest: usize) {
         let header = format!("*{}\r\n", self.keys);
         let is_taken = match self.spec.id {
             CommandId::MGet => {
@@ -107,7 +106,7 @@ impl Slices {
             CommandId::MSet => slice.copied().starts_with(b"+"),
             _ => integer(slice.copied()).map(|number| self.sum = self.sum.saturating_add(number)).is_some(),
         };
-        if is_taken && reply.len() <= BULK_BYTES_MAX {
+        if is_taken && reply.len() <= longest {
             self.has_run = true;
             return;
         }
@@ -171,7 +170,7 @@ mod tests {
             let keys: Vec<String> =
                 args.tail(1).iter().map(|key| String::from_utf8(key.to_vec()).unwrap()).collect();
             seen.extend(keys.clone());
-            slices.take_reply(&answer(number, keys).as_bytes().into(), &mut reply);
+            slices.take_reply(&answer(number, keys).as_bytes().into(), &mut reply, usize::MAX);
             number += 1;
         }
         if !slices.has_failed {

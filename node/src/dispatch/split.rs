@@ -9,7 +9,6 @@ use std::ops::Range;
 
 use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
-use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Args;
@@ -22,6 +21,7 @@ use super::assemble::{element, integer};
 use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::caller::Caller;
 use super::parts::{Combine, Into, Task, TaskRequest, TaskState};
+use super::room::allowance;
 use super::route::NOT_SERVED;
 use crate::node::Node;
 use crate::store::row::AT_ONCE;
@@ -52,7 +52,7 @@ pub(super) fn split(
     if is_mget {
         batch.reply(caller.version).array(args.len() - 1);
     }
-    let (mut sum, start) = (0, batch.last().start);
+    let (mut sum, start, longest) = (0, batch.last().start, allowance(node).longest());
     for (number, (first, &partition)) in keys.zip(&partitions).enumerate() {
         if number.is_multiple_of(AT_ONCE) {
             let next = partitions[number..].iter().zip((first..).step_by(width)).take(AT_ONCE);
@@ -73,7 +73,7 @@ pub(super) fn split(
             if is_mget {
                 let (from, until) = (element(&batch.scratch), batch.scratch.mark());
                 batch.out.append_part(&batch.scratch, from, until);
-                if batch.out.len_since(start) > BULK_BYTES_MAX {
+                if batch.out.len_since(start) > longest {
                     return batch.refuse_as_too_large(batch.commands.len() - 1);
                 }
             } else if batch.scratch.copied().starts_with(b"-") {
@@ -110,15 +110,19 @@ pub(super) fn split(
 
 impl Batch {
     /// Gives up each `MGET` whose tasks have brought more than a reply may have. None may be on its way.
-    pub(super) fn bound_values(&mut self) {
-        if self.task_bytes + self.out.len() <= BULK_BYTES_MAX {
+    pub(super) fn bound_values(&mut self, node: &Node) {
+        if self.task_bytes == 0 {
+            return;
+        }
+        let longest = allowance(node).longest();
+        if self.task_bytes + self.out.len() <= longest {
             return;
         }
         let is_too_large = |tasks: &&[Task]| {
             let command = tasks[0].command;
             let here = |at: usize| self.commands.get(at).map_or(0, |it| self.out.len_since(it.start));
             let brought: usize = tasks.iter().map(Task::reply_bytes).sum();
-            tasks[0].is_element && here(command) - here(command + 1) + brought > BULK_BYTES_MAX
+            tasks[0].is_element && here(command) - here(command + 1) + brought > longest
         };
         let by_command = self.tasks.chunk_by(|one, next| one.command == next.command);
         let commands: Vec<usize> = by_command.filter(is_too_large).map(|tasks| tasks[0].command).collect();

@@ -18,6 +18,7 @@ use super::clients::{Client, Flag};
 use super::connection::{Connection, READ_BYTES, Refusal};
 use crate::admin::stats::Counter;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
+use crate::dispatch::room::allowance;
 use crate::dispatch::slices::Slices;
 use crate::executor::{Effort, aside_if, worker_number};
 use crate::net::socket::Socket;
@@ -97,7 +98,7 @@ impl Connection {
                 if self.output.len() >= WRITE_BYTES {
                     tokio::task::yield_now().await;
                 }
-                slices.take_reply(&self.output, &mut reply);
+                slices.take_reply(&self.output, &mut reply, allowance(&self.node).longest());
                 self.output.clear();
             }
             drop(source);
@@ -269,7 +270,7 @@ impl Connection {
         }
         // It holds what has come, and of the room for the rest what may have been touched.
         let touched = self.input.capacity().min(self.input.len() + READ_BYTES_MAX);
-        self.place.client.set_buffers(touched, 0);
+        self.place.client.set_buffers(touched + self.parser.found_bytes(), 0);
         // Nothing of the next request: the buffer may be kept as the value.
         wanted.min(READ_BYTES_MAX)
     }

@@ -22,7 +22,7 @@ use mlua::{Lua, MultiValue, Table, Value};
 use super::format::general;
 
 /// Bytes of the reply of a script.
-pub const REPLY_BYTES_MAX: usize = 128 << 20;
+const REPLY_BYTES_MAX: usize = 128 << 20;
 /// How deep tables in a reply may stand in each other: Redis' stack ends at about as many.
 const DEPTH_MAX: usize = 100;
 
@@ -104,11 +104,11 @@ pub fn error(lua: &Lua, text: &str) -> mlua::Result<Value> {
     Ok(Value::Table(table))
 }
 
-/// Writes the value of a script as its reply; an error instead, if that would be too large. Every so many values it is
+/// Writes the value of a script as its reply; an error instead, if that would be over `longest` bytes. Every so many values it is
 /// asked whether it shall go on; if not, nothing is written.
-pub fn reply(value: &Value, is_resp3: bool, goes_on: &mut dyn FnMut() -> bool, reply: &mut ReplyWriter<'_>) {
+pub fn reply(value: &Value, is_resp3: bool, longest: usize, goes_on: &mut dyn FnMut() -> bool, reply: &mut ReplyWriter<'_>) {
     let start = reply.mark();
-    let mut form = Form { is_resp3, start, values: 0, goes_on };
+    let mut form = Form { is_resp3, longest: longest.min(REPLY_BYTES_MAX), start, values: 0, goes_on };
     match write(value, &mut form, reply, 0) {
         Ok(()) => {}
         Err(Ended::TooLarge) => {
@@ -122,6 +122,8 @@ pub fn reply(value: &Value, is_resp3: bool, goes_on: &mut dyn FnMut() -> bool, r
 /// What all of a reply is written by.
 struct Form<'g> {
     is_resp3: bool,
+    /// Bytes.
+    longest: usize,
     /// Where it begins.
     start: Mark,
     /// Values so far.
@@ -145,7 +147,7 @@ fn write(value: &Value, form: &mut Form<'_>, reply: &mut ReplyWriter<'_>, depth:
         _ => reply.null(),
     }
     // One string may stand in it any number of times.
-    if reply.written_since(form.start) > REPLY_BYTES_MAX { Err(Ended::TooLarge) } else { Ok(()) }
+    if reply.written_since(form.start) > form.longest { Err(Ended::TooLarge) } else { Ok(()) }
 }
 
 fn write_table(
@@ -154,7 +156,7 @@ fn write_table(
     reply: &mut ReplyWriter<'_>,
     depth: usize,
 ) -> Result<(), Ended> {
-    if reply.written_since(form.start) > REPLY_BYTES_MAX {
+    if reply.written_since(form.start) > form.longest {
         return Err(Ended::TooLarge);
     }
     let get = |name: &str| table.raw_get::<Value>(name).unwrap_or(Value::Nil);

@@ -44,6 +44,10 @@ const KEY_TOO_LONG: &str = "ERR the key is too long; keys have at most 16 MB";
 const RIGHTS_CHANGED: &str = "NOPERM The rights of this user have just changed; ask again";
 const TOO_MUCH: &str = "ERR the script changes too much at once; split it into smaller ones";
 const NO_ROOM: &str = "OOM the script would take too much of 'maxmemory', and has written nothing: let it work on less at a time, or give it the flag allow-oom or no-writes";
+const KILLED: &str = "OOM Script killed: there is no more room for it under 'maxmemory'. What it had written stays. Let it work on less at a time, or give it the flag allow-oom";
+
+/// To double a string, Lua takes so many times its length more.
+const DOUBLING_TIMES: usize = 4;
 
 /// Bytes that one script may publish: they wait in memory until it is done.
 const PUBLISHED_BYTES_MAX: usize = 16 << 20;
@@ -131,25 +135,32 @@ pub struct Terms {
 impl Host for Commands<'_, '_> {
     fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
         let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
-        let (own, Want { held, goes_on, .. }) =
+        let (own, Want { held, has_written, .. }) =
             (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(0));
         // Any instruction may copy all that it holds, unseen. What it has written is taken for that copy.
         let copy = own.saturating_sub(held.saturating_sub(self.held_bytes));
-        // At its end the short strings of its effects are copied into a frame.
-        let frame = self.call.effects.rope().copied().len();
+        // One that cannot be begun anew would be killed for a step that takes more.
+        let made = if has_written { copy.saturating_sub(self.call.args.bytes()) } else { 0 };
         let want = Want {
             held: held + own + outside,
-            more: more.max(copy) + frame,
-            goes_on: goes_on || self.terms.allows_full,
+            more: more + self.frame_bytes(),
+            maybe: copy.max(DOUBLING_TIMES * made).saturating_sub(more),
+            has_written: has_written || self.terms.allows_full,
         };
-        self.watch.excuse(leeway.grant(want).map_err(|_| self.watch.stop(lua, NO_ROOM.to_owned()))?);
+        match leeway.grant(want) {
+            Ok(waited) => self.watch.excuse(waited),
+            Err(_) if self.terms.allows_full => {}
+            Err(_) => return Err(self.stop(lua)),
+        }
         self.set_bound(lua)
     }
 
     fn ran_out(&self, lua: &Lua) {
         if let Some(leeway) = self.call.leeway.filter(|_| self.bound() < MEMORY_MAX) {
-            leeway.overrun();
-            self.watch.stop(lua, NO_ROOM.to_owned());
+            if self.call.effects.count() == 0 {
+                leeway.overrun();
+            }
+            self.stop(lua);
         }
     }
 
@@ -170,17 +181,12 @@ impl Host for Commands<'_, '_> {
         };
         let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
-        let has_run = self.run(Args::new(buffer, &ranges), &source, version, &mut out);
-        // A write lifts it.
-        self.set_bound(lua)?;
-        if let Err(text) = has_run {
+        if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out) {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
-        if size >= HELD_BYTES_MIN {
-            self.room_for(lua, size, size)?;
-        }
+        self.room_for(lua, size, size)?;
         Ok(match ReplyDecoder::new().decode(&mut out) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
             Ok(Some(reply)) => Ok(make(lua, size, || to_lua(lua, &reply, is_resp3))?),
@@ -214,13 +220,23 @@ impl<'c, 'a> Commands<'c, 'a> {
     }
 
     /// What its interpreter may hold, bytes. One instruction may take any multiple of what is there, unseen: it fails at the
-    /// bound of the script's leeway, for as long as the script can be begun anew.
+    /// bound of the script's leeway.
     fn bound(&self) -> usize {
-        let may_stop = !self.terms.reads_only && !self.terms.allows_full && self.call.effects.count() == 0;
+        let may_stop = !self.terms.reads_only && !self.terms.allows_full;
         self.call.leeway.filter(|_| may_stop).map_or(MEMORY_MAX, |leeway| {
-            let room = leeway.bound().saturating_sub(self.held_bytes);
+            let room = leeway.bound().saturating_sub(self.call.want(0).held + self.frame_bytes());
             self.lua_bytes.saturating_add(room).min(MEMORY_MAX)
         })
+    }
+
+    /// At its end the short strings of its effects are copied into a frame.
+    fn frame_bytes(&self) -> usize {
+        self.call.effects.rope().copied().len()
+    }
+
+    /// Ends it for want of room.
+    fn stop(&self, lua: &Lua) -> mlua::Error {
+        self.watch.stop(lua, if self.call.effects.count() == 0 { NO_ROOM } else { KILLED }.to_owned())
     }
 
     /// Tells that to the interpreter.
@@ -266,7 +282,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         if spec.flags.contains(Flags::WRITE) && self.terms.reads_only {
             return Err(READ_ONLY.into());
         }
-        // What has begun to write is not stopped half-way.
+        // What has begun to write goes on for as long as its leeway lasts.
         let has_room = !self.call.is_full || self.terms.allows_full || self.call.effects.count() > 0;
         if spec.flags.contains(Flags::DENYOOM) && !has_room {
             return Err(OUT_OF_MEMORY.into());
@@ -293,11 +309,14 @@ impl<'c, 'a> Commands<'c, 'a> {
         let (keyspace, reputation) = (&*self.call.keyspace, &self.call.scripts.reputation);
         let now_ms = self.call.now_ms;
         if may_grow(spec.id, &args) {
-            let grown = self.grown + growth(spec.id, &args, &names, keyspace, now_ms) as u64;
-            if grown > self.call.growth_max {
+            let more = growth(spec.id, &args, &names, keyspace, now_ms);
+            if self.grown + more as u64 > self.call.growth_max {
                 return Err(OUT_OF_MEMORY.into());
             }
-            self.grown = grown;
+            if !self.terms.allows_full {
+                self.call.room_for(more)?;
+            }
+            self.grown += more as u64;
         }
         let prospect = Prospect {
             spec,
@@ -311,7 +330,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         };
         self.watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));
-        nested.source = source;
+        (nested.source, nested.allowance) = (source, nested.allowance.in_script());
         nested.leeway.take_if(|_| self.terms.allows_full);
         nested.looks.prepare(spec, self.marks_access);
         execute::run(spec.id, &mut nested);

@@ -1,6 +1,7 @@
 //! What scripts ask for under a memory limit, and what becomes of those that get nothing.
 
 use crate::command::testing::{Bench, Within};
+use crate::store::limit::Leeway;
 
 const MB: usize = 1_000_000;
 
@@ -48,6 +49,35 @@ fn one_goes_on_that_has_written_or_will_not_or_allows_it() {
         for head in ["redis.call('set', '{k}n', 1)", "#!lua flags=no-writes\n", "#!lua flags=allow-oom\n"] {
             assert_eq!(eval(&mut tight(), &format!("{head} {source} return 1")), ":1|", "{head} {source}");
         }
+    }
+}
+
+#[test]
+fn one_that_has_written_is_killed_at_its_bound_unless_it_allows_more_and_what_it_wrote_stays() {
+    let wide = format!("local s = string.rep('v', 2e5) local t = {}", ["s"; 50].join(" .. "));
+    let pushing = "for i = 1, 1e4 do redis.pcall('rpush', '{k}l', string.rep('v', 1e3)) end";
+    for source in [&wide, &format!("pcall(function() {wide} end)"), pushing, "string.rep('v', 3e6)"] {
+        for (flags, begin) in [("", "-OOM Script killed"), ("#!lua flags=allow-oom\n", ":1|")] {
+            let mut bench = tight();
+            bench.leeway.iter_mut().for_each(|leeway| leeway.behind_a_write = MB);
+            let reply = eval(&mut bench, &format!("{flags} redis.call('set', '{{k}}n', 1) {source} return 1"));
+            assert!(reply.starts_with(begin), "{source}: {reply}");
+            assert_eq!(bench.leeway.take().and_then(|leeway| leeway.denial()), None, "it is not begun anew");
+            assert_eq!(bench.words("get {k}n"), "$1|1|");
+        }
+    }
+}
+
+#[test]
+fn a_command_that_does_not_fit_behind_a_write_fails_alone() {
+    for command in ["'setrange', '{k}r', 9e6, 'v'", "'bitop', 'not', '{k}r', 'k'"] {
+        let mut bench = tight();
+        bench.leeway.iter_mut().for_each(|leeway| leeway.behind_a_write = 0);
+        let source = format!(
+            "redis.call('setrange', '{{k}}n', 2e6, 1) \
+             return {{redis.pcall({command}).err:sub(1, 3), redis.call('exists', '{{k}}n', '{{k}}r')}}"
+        );
+        assert_eq!(eval(&mut bench, &source), "*2|$3|OOM|:1|", "{command}");
     }
 }
 

@@ -107,7 +107,7 @@ pub struct RequestParser {
     pub(super) work: usize,
 }
 
-/// A request whose arguments were found, to be kept: finding a million again takes some ten milliseconds.
+/// A request whose arguments were found, to be kept: finding a million again takes tens of milliseconds.
 #[derive(Debug)]
 pub struct Request {
     buffer: Bytes,
@@ -225,6 +225,12 @@ impl RequestParser {
     #[must_use]
     pub fn found(&self) -> usize {
         if self.is_midway() { self.ranges.len() } else { 0 }
+    }
+
+    /// After [`Parsed::Incomplete`]: bytes that it takes to know where those stand, while they are moved too.
+    #[must_use]
+    pub fn found_bytes(&self) -> usize {
+        2 * self.found() * size_of::<Range<usize>>()
     }
 
     /// After [`Parsed::Incomplete`]: would those be moved if so many `more` came?

@@ -219,3 +219,31 @@ fn requests_behind_a_large_transaction_are_shown_and_run_as_themselves() {
     assert_eq!(run(&mut client, "MULTI;SET k V", 300_000).text(), "QUEUED");
     assert_eq!(run(&mut client, "EXEC;EXISTS k V", 100).integer(), Some(1));
 }
+
+#[test]
+fn a_write_of_very_many_arguments_is_refused_within_the_tenth_where_no_key_may_go() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "noeviction");
+    fill_without_eviction(&mut client, "k");
+    let refused = run(&mut client, &format!("RPUSH list{}", " 123456".repeat(1_000_000)), 0);
+    assert!(refused.text().starts_with("OOM"), "{refused:?}");
+    assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn a_read_of_the_same_values_again_and_again_ends_at_what_clients_may_hold() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--maxmemory-clients", "16mb"]);
+    let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "noeviction"));
+    let [here, also_here, there] = [("a", 0), ("b", 0), ("c", 1)].map(|(name, node)| cluster.key_of(name, node));
+    assert!(run(&mut client, &format!("MSET {here} V {also_here} V {there} V"), 60_000).is_ok());
+    for pair in [[&here, &here], [&there, &there], [&here, &also_here], [&here, &there]] {
+        let keys = format!(" {} {}", pair[0], pair[1]);
+        for times in [500, 4000] {
+            let refused = run(&mut client, &format!("MGET{}", keys.repeat(times)), 0);
+            assert!(refused.error().is_some_and(|text| text.contains("too large")), "{times} times{keys}");
+        }
+        assert_eq!(run(&mut client, &format!("MGET{}", keys.repeat(50)), 0).items().len(), 100);
+    }
+}

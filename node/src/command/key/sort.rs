@@ -6,7 +6,6 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Args;
 use korum_protocol::resp::number::float;
@@ -230,8 +229,9 @@ fn run(call: &mut Call<'_>, may_store: bool) -> Result<(), Stop> {
 fn reply(call: &mut Call<'_>, options: &Options<'_>, found: &[Bytes]) -> Result<(), Stop> {
     let start = call.reply.mark();
     call.reply.array(found.len() * options.get.len());
+    let first = call.reply.mark();
     for (pattern, item) in options.wanted(found) {
-        if call.reply.written_since(start) > BULK_BYTES_MAX {
+        if call.reply.written_since(first) > call.allowance.longest() {
             call.reply.take_back(start);
             return Err(REPLY_TOO_LARGE.into());
         }

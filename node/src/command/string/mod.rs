@@ -3,7 +3,6 @@
 //! For: the commands on whole strings: get, set, with and without conditions and deadlines.
 //! Next: `number` counts, `range` works on parts, `lcs` compares.
 
-use korum_protocol::limits::BULK_BYTES_MAX;
 
 use super::args::{integer, invalid_expire, is, wrong_number};
 use korum_protocol::rope::HELD_BYTES_MIN;
@@ -257,8 +256,7 @@ pub fn mget(call: &mut Call<'_>) {
     let start = call.reply.mark();
     call.reply.array(call.args.len() - 1);
     for index in 1..call.args.len() {
-        // It must fit in a frame between nodes, and in memory, however often a key is named.
-        if call.reply.written_since(start) > BULK_BYTES_MAX {
+        if index > 1 && call.reply.written_since(start) > call.allowance.longest() {
             call.reply.take_back(start);
             return call.reply.error(REPLY_TOO_LARGE);
         }

@@ -42,6 +42,11 @@ impl Connection {
         if bytes >= LARGE_REQUEST_BYTES && self.node.live.maxmemory() > 0 { bytes } else { 0 }
     }
 
+    /// What has come of requests takes so many bytes.
+    pub(in crate::net) fn request_bytes(&self) -> usize {
+        self.input.len() + self.parser.found_bytes()
+    }
+
     /// As that of the parser, with what such a transaction has queued.
     fn extent(&self) -> (usize, usize) {
         let ((known, guess), queued) = (self.parser.extent(), self.queued_bytes());
@@ -133,7 +138,7 @@ impl Connection {
     async fn early_refusal(&mut self) -> Option<Refusal> {
         let (inflow, write) = (self.inflow.as_ref()?, self.allowed_write()?);
         let ((known, _), (all, _)) = (self.parser.extent(), self.extent());
-        if known == 0 || self.input.len() as u64 <= self.node.live.maxmemory() / LIMIT_PART {
+        if known == 0 || self.request_bytes() as u64 <= self.node.live.maxmemory() / LIMIT_PART {
             return None;
         }
         let scratch = match self.session.transaction.is_open() {
@@ -145,7 +150,7 @@ impl Connection {
             self.session.transaction.refusal(known).or_else(|| Scratch::refusal(&self.node, all, scratch));
         let why = match why {
             Some(why) => why,
-            None if inflow.may_grow_to(all).await => return None,
+            None if inflow.may_grow_to(all + self.parser.found_bytes()).await => return None,
             None => OUT_OF_MEMORY,
         };
         Some(Refusal { spec: write.spec, why })
@@ -170,7 +175,7 @@ impl Connection {
         if self.inflow.is_none() && (queued > 0 || is_write && self.extent().0 >= LARGE_REQUEST_BYTES) {
             self.inflow = Some(Inflow::new(&self.node, &self.place.client));
         }
-        let come = queued + if is_write { self.input.len() } else { 0 };
+        let come = queued + if is_write { self.request_bytes() } else { 0 };
         self.inflow.iter_mut().for_each(|inflow| inflow.note(come, self.turn.as_ref()));
     }
 
@@ -195,7 +200,7 @@ impl Connection {
             // Hundreds may wait: none holds more than it has sent.
             self.input = BytesMut::from(&self.input[..]);
         }
-        self.place.client.set_buffers(self.input.len(), 0);
+        self.place.client.set_buffers(self.request_bytes(), 0);
         let intake = &self.node.clients.intake;
         let wait = async {
             match &mut self.turn {

@@ -104,7 +104,7 @@ impl Connection {
         } else if has_come < self.heard_bytes {
             self.heard_bytes = 0;
         }
-        self.place.client.set_buffers(self.input.len(), 0);
+        self.place.client.set_buffers(self.request_bytes(), 0);
         let view = self.node.view_guard();
         if !self.session.keep_up(&view.users) {
             return Taken { consumed: 0, after: After::Close, done_at: began };

@@ -6,6 +6,7 @@
 //! When keys have to go for it the first time, it is given up, and begun anew behind that. Later, or once it has written,
 //! it waits under its partition's lock, where only keys of other partitions can go; a worker cannot wait, and evicts itself.
 //! One that cannot tell of each step, as Lua, is kept within a bound instead, and begun anew with more if it meets that.
+//! One that has written is refused last of all: when no more keys go, and the node would pass the tenth above its limit.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::coming::SEARCH_WAIT;
 use super::scratch::{self, Excuse, FREE_PART, Progress, TURN_WAIT};
 use super::{BRIM_LOOK, Coming, Inlet, Room};
+use crate::env::Tick;
 use crate::executor::pause;
 use crate::node::Node;
 
@@ -34,7 +36,7 @@ pub trait Leeway {
     /// Returns when it may be taken: how long that took.
     ///
     /// # Errors
-    /// When the command has to end without writing; from then on always.
+    /// When the command has to end without writing; from then on always. If it has written, only this is not to be taken.
     fn grant(&self, want: Want) -> Result<Duration, Denied>;
 
     /// The most that it may hold without telling, bytes; as [`Want::held`]. It moves with what is granted.
@@ -43,7 +45,7 @@ pub trait Leeway {
     /// It has met that bound, and ends without writing: there is a denial from now on.
     fn overrun(&self);
 
-    /// That error, if there was one. Nothing more of the command may run then.
+    /// The error of one that has not written, if there was one. Nothing more of the command may run then.
     fn denial(&self) -> Option<Denied>;
 }
 
@@ -54,8 +56,10 @@ pub struct Want {
     pub held: usize,
     /// Bytes that come next.
     pub more: usize,
-    /// It is not to be denied, as when it has changed something already.
-    pub goes_on: bool,
+    /// Bytes beyond those that it may take without telling.
+    pub maybe: usize,
+    /// It cannot be begun anew, as when it has changed something already.
+    pub has_written: bool,
 }
 
 /// Why it gets nothing.
@@ -109,6 +113,8 @@ struct Granted<'n> {
     bytes: usize,
     /// What it could get at most when it first asked.
     most: Option<usize>,
+    /// For so many of them there has been room.
+    had: usize,
     coming: Option<Coming<&'n Node>>,
     /// Once it has stood in line: its turn, if that has come.
     turn: Option<Option<MutexGuard<'n, ()>>>,
@@ -131,80 +137,153 @@ impl<'n> Stretch<'n> {
     }
 
     /// Its bound, beyond what was foreseen.
-    fn unseen(&self) -> usize {
-        let granted = &mut *self.granted.borrow_mut();
-        let own = granted.coming.as_ref().map_or(0, Coming::bytes);
-        let room = || own.max(self.node.spare_beside(own) as usize) + BOUND_STEPS * self.step();
-        *granted.unseen.get_or_insert_with(room)
+    fn unseen(&self, granted: &mut Granted<'n>) -> usize {
+        let Granted { bytes, had, coming, unseen, .. } = granted;
+        *unseen.get_or_insert_with(|| {
+            let spare = self.node.spare_beside(coming.as_ref().map_or(0, Coming::bytes)) as usize;
+            *had = spare.min(*bytes).max(*had);
+            spare.max(*had) + BOUND_STEPS * self.step()
+        })
     }
 
-    /// Grants `all` bytes beyond what was foreseen.
+    /// Are so many bytes over that?
+    fn is_beyond(&self, granted: &mut Granted<'n>, bytes: usize) -> bool {
+        bytes > self.step() && bytes > self.unseen(granted)
+    }
+
+    /// Grants `all` bytes beyond what was foreseen to one that has not written.
     #[cold]
-    fn extend(&self, granted: &mut Granted<'n>, all: usize, want: Want) -> Result<Duration, Denied> {
-        let (node, began) = (self.node, self.node.clock().now());
-        let patience = WAIT_MAX.saturating_sub(granted.waited);
-        let waits_on =
-            |longest: Duration| node.clock().now().since(began) < longest.min(patience) && pause(BRIM_LOOK);
+    fn extend(&self, granted: &mut Granted<'n>, all: usize, want: Want) -> Result<(), Denied> {
+        let (node, wait, next) = (self.node, Wait::new(self.node, granted), want.more + want.maybe);
         let coming = granted.coming.get_or_insert_with(|| Coming::new(&node, 0));
         let spare = node.spare_beside(coming.bytes());
         let is_tight = all as u64 + Inlet::Client.allowance(node.live.maxmemory()) > spare;
         let evicts = is_tight && node.policy().is_some();
-        // What has gone before it was begun anew counts for as long as it can be refused.
-        let asked = if want.goes_on { 0 } else { self.attempt.asked() };
-        let most = scratch::most(node).saturating_sub(asked).max(spare as usize);
-        // Else each key that goes for it would let another one go.
-        let most = if want.goes_on { most } else { *granted.most.get_or_insert(most) };
-        if is_tight && !want.goes_on {
+        // What has gone before it was begun anew counts.
+        let asked = self.attempt.asked();
+        // Once for all: else each key that goes for it would let another one go.
+        let most = *granted.most.get_or_insert(scratch::most(node).saturating_sub(asked).max(spare as usize));
+        if is_tight {
             if evicts && !matches!(self.attempt, Attempt::Again(_)) {
                 return Err(if all > most { Denied::NoRoom } else { Denied::Later(all) });
             }
             // Keys that have gone for it shall not have gone in vain: then it gets what can be had, until it holds that.
             let is_committed = evicts && asked + coming.bytes() >= (asked + most) / COMMITTED_PART;
-            let all = if is_committed { all.min(most).max(all.saturating_sub(want.more)) } else { all };
+            let all = if is_committed { all.min(most).max(all.saturating_sub(next)) } else { all };
             let room = || node.room_ahead(all, coming.bytes());
             let last_room =
-                || std::iter::repeat_with(room).find(|room| *room != Room::Later || !waits_on(SEARCH_WAIT));
+                || std::iter::repeat_with(room).find(|room| *room != Room::Later || !wait.goes_on(SEARCH_WAIT));
             if all > most || matches!(last_room(), Some(Room::None(_))) {
                 return Err(Denied::NoRoom);
             }
         }
         coming.set(all.min(most));
-        if evicts && self.attempt == Attempt::Quick {
-            while node.clock().now().since(began) < patience && node.limit.here.pay_excess(node) {}
-        } else if evicts && all <= most {
-            let turn = || node.limit.stretches.turn.try_lock().ok();
-            granted.turn.get_or_insert_with(|| {
-                std::iter::repeat_with(turn).find(|turn| turn.is_some() || !waits_on(TURN_WAIT)).flatten()
-            });
-            let mut progress = Progress::default();
-            while node.limit.stretches.excuse.look(node, want.more, &mut progress).is_none()
-                && waits_on(WAIT_MAX)
-            {}
+        if evicts && all <= most {
+            self.make_room(granted, next, &wait);
         }
-        let waited = node.clock().now().since(began);
-        (granted.bytes, granted.waited, granted.unseen) = (all, granted.waited + waited, None);
-        Ok(waited)
+        granted.had = granted.had.max(all.min(most));
+        wait.end(granted, all);
+        Ok(())
+    }
+
+    /// The same for one that has, and `needs` so many of them. Any key may go for those; for the rest, half of the data.
+    #[cold]
+    fn extend_behind_a_write(&self, granted: &mut Granted<'n>, all: usize, needs: usize, want: Want) {
+        let (node, wait) = (self.node, Wait::new(self.node, granted));
+        let bytes = all.min(needs.max(scratch::most(node)));
+        let coming = granted.coming.get_or_insert_with(|| Coming::new(&node, 0));
+        if matches!(node.room_ahead(needs, coming.bytes()), Room::None(_)) {
+            // No key goes for what it will not get. It counts for what it holds.
+            coming.set(needs.saturating_sub(want.more).max(coming.bytes()));
+            granted.unseen = None;
+            return;
+        }
+        let is_tight = bytes as u64 + Inlet::Client.allowance(node.live.maxmemory()) > node.spare_beside(coming.bytes());
+        coming.set(bytes);
+        if is_tight && node.policy().is_some() {
+            self.make_room(granted, want.more + bytes - needs, &wait);
+            let is_missing = || needs as u64 > node.spare_beside(bytes);
+            while self.attempt != Attempt::Quick && is_missing() && wait.goes_on(WAIT_MAX) {
+                node.limit.here.ask();
+            }
+        }
+        wait.end(granted, all);
+    }
+
+    /// Has keys go for what is coming, until `next` bytes more may be resident.
+    fn make_room(&self, granted: &mut Granted<'n>, next: usize, wait: &Wait<'_>) {
+        let node = self.node;
+        if self.attempt == Attempt::Quick {
+            while wait.lasts(WAIT_MAX) && node.limit.here.pay_excess(node) {}
+            return;
+        }
+        let turn = || node.limit.stretches.turn.try_lock().ok();
+        granted.turn.get_or_insert_with(|| {
+            std::iter::repeat_with(turn).find(|turn| turn.is_some() || !wait.goes_on(TURN_WAIT)).flatten()
+        });
+        let mut progress = Progress::default();
+        while node.limit.stretches.excuse.look(node, next, &mut progress).is_none() && wait.goes_on(WAIT_MAX) {}
+    }
+}
+
+/// One wait of a command for room.
+struct Wait<'n> {
+    node: &'n Node,
+    began: Tick,
+    /// What its earlier ones have left.
+    patience: Duration,
+}
+
+impl<'n> Wait<'n> {
+    fn new(node: &'n Node, granted: &Granted<'_>) -> Self {
+        Self { node, began: node.clock().now(), patience: WAIT_MAX.saturating_sub(granted.waited) }
+    }
+
+    fn lasts(&self, longest: Duration) -> bool {
+        self.node.clock().now().since(self.began) < longest.min(self.patience)
+    }
+
+    /// The same, behind a pause.
+    fn goes_on(&self, longest: Duration) -> bool {
+        self.lasts(longest) && pause(BRIM_LOOK)
+    }
+
+    /// It was for so many bytes in all.
+    fn end(self, granted: &mut Granted<'_>, bytes: usize) {
+        granted.waited += self.node.clock().now().since(self.began);
+        (granted.bytes, granted.unseen) = (bytes, None);
     }
 }
 
 impl Leeway for Stretch<'_> {
     fn grant(&self, want: Want) -> Result<Duration, Denied> {
         self.denial().map_or(Ok(()), Err)?;
-        let all = (want.held + want.more).saturating_sub(self.foreseen);
-        let granted = &mut *self.granted.borrow_mut();
-        if all <= granted.bytes + self.step() {
-            return Ok(Duration::ZERO);
+        let (step, granted) = (self.step(), &mut *self.granted.borrow_mut());
+        let (needs, waited) = ((want.held + want.more).saturating_sub(self.foreseen), granted.waited);
+        // Its bound leaves it that much.
+        let covered = if want.has_written { BOUND_STEPS * step } else { 0 };
+        let all = (want.held + want.more + want.maybe.saturating_sub(covered)).saturating_sub(self.foreseen);
+        let is_new = all > granted.bytes + step;
+        if want.has_written {
+            if is_new || self.is_beyond(granted, needs) {
+                self.extend_behind_a_write(granted, all, needs, want);
+            }
+            if self.is_beyond(granted, needs) {
+                return Err(Denied::NoRoom);
+            }
+        } else if is_new {
+            self.extend(granted, all, want).inspect_err(|&denial| self.denial.set(Some(denial)))?;
         }
-        self.extend(granted, all, want).inspect_err(|&denial| self.denial.set(Some(denial)))
+        Ok(granted.waited - waited)
     }
 
     fn bound(&self) -> usize {
-        self.foreseen.saturating_add(self.unseen())
+        self.foreseen.saturating_add(self.unseen(&mut self.granted.borrow_mut()))
     }
 
     fn overrun(&self) {
         let asked = self.attempt.asked();
-        let (had, most) = (asked + self.unseen(), scratch::most_evicted(self.node));
+        let (had, most) = (asked + self.unseen(&mut self.granted.borrow_mut()), scratch::most_evicted(self.node));
         let denial = if self.node.policy().is_some() && had < most {
             Denied::Later((OVERRUN_TIMES * had).min(most) - asked)
         } else {
