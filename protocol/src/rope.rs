@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 /// microseconds, as long as what the parting costs.
 pub const HELD_BYTES_MIN: usize = 64 << 10;
 /// Bytes at the front of a long reply that are copied, so that it can be looked at: more than its headers have.
-pub const HEAD_BYTES: usize = 64;
+const HEAD_BYTES: usize = 64;
 
 /// Bytes, in order: copied ones, and long strings in their places between them.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -281,7 +281,7 @@ impl Rope {
         Self { bytes: BytesMut::new(), held }
     }
 
-    /// The same bytes; if they are one held string, its first [`HEAD_BYTES`] are copied, so that they can be looked at.
+    /// The same bytes; if they are one held string, its first 64 are copied, so that they can be looked at.
     #[must_use]
     pub fn with_head(mut self) -> Self {
         if self.bytes.is_empty()

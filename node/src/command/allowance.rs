@@ -98,8 +98,11 @@ impl Allowance {
                 Item::Held(bytes) if reply.holds() => held += bytes.len(),
                 Item::Held(_) | Item::Plain(_) => copied += item.len(),
             }
-            let taken =
-                if self.is_for_script { SCRIPT_TIMES * copied + SCRIPT_AROUND_BYTES * before } else { copied };
+            let taken = if self.is_for_script {
+                SCRIPT_TIMES * copied + SCRIPT_AROUND_BYTES * before
+            } else {
+                copied
+            };
             if before > 0 && (taken as u64 > self.copied_bytes || (copied + held) as u64 > self.bytes) {
                 return Err(TOO_MANY.into());
             }
@@ -114,7 +117,8 @@ impl Allowance {
 #[inline]
 pub fn asks_allowance(id: CommandId, args: &Args<'_>) -> bool {
     use CommandId::*;
-    let pops = matches!(id, LPop | RPop | LMPop | BlMPop | SPop | ZPopMin | ZPopMax | ZMPop | BzMPop | HGetDel);
+    let pops =
+        matches!(id, LPop | RPop | LMPop | BlMPop | SPop | ZPopMin | ZPopMax | ZMPop | BzMPop | HGetDel);
     let may_repeat = matches!(id, MGet | HMGet | SRandMember | HRandField | ZRandMember | Sort | SortRo);
     args.len() > 2 && (pops || may_repeat)
 }

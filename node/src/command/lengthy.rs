@@ -185,6 +185,13 @@ impl Prospect<'_> {
         cost.map_or(Duration::ZERO, |cost| self.time_of(cost)).max(self.time_of_arguments(source))
     }
 
+    /// The same as a part of a transaction or a script, where no answer is written later.
+    #[must_use]
+    pub fn time_nested(&self) -> Duration {
+        let cost = Cost::of(self.spec.id).or_else(|| Cost::of_answer(self.spec.id));
+        cost.map_or(Duration::ZERO, |cost| self.time_of(cost))
+    }
+
     /// Whatever else it does: to look at long arguments, or copy them. Values that are held on to take no time.
     #[inline]
     fn time_of_arguments(&self, source: &Source) -> Duration {
@@ -192,17 +199,14 @@ impl Prospect<'_> {
         if bytes < LENGTHY_BYTES {
             return Duration::ZERO;
         }
-        let (first, step) = kept_places(self.spec.id).unwrap_or((self.args.len(), 1));
-        let values = self.args.iter().take(LENGTHY_ITEMS).skip(first).step_by(step);
-        let held: usize = values.filter_map(|value| source.kept(value)).map(|value| value.len()).sum();
+        let held: usize = self.kept_values().filter_map(|value| source.kept(value)).map(|it| it.len()).sum();
         Duration::from_nanos((bytes - held) as u64)
     }
 
-    /// The same as a part of a transaction or a script, where no answer is written later.
-    #[must_use]
-    pub fn time_nested(&self) -> Duration {
-        let cost = Cost::of(self.spec.id).or_else(|| Cost::of_answer(self.spec.id));
-        cost.map_or(Duration::ZERO, |cost| self.time_of(cost))
+    /// Those of its first arguments that stand where the store [keeps values as they came](kept_places).
+    pub fn kept_values(&self) -> impl Iterator<Item = &[u8]> {
+        let (first, step) = kept_places(self.spec.id).unwrap_or((self.args.len(), 1));
+        self.args.iter().take(LENGTHY_ITEMS).skip(first).step_by(step)
     }
 
     fn time_of(&self, cost: Cost) -> Duration {

@@ -431,7 +431,13 @@ fn reply_items<'i>(
     count: usize,
     items: impl Iterator<Item = impl Into<Option<Item<'i>>>>,
 ) -> Result<(), Stop> {
-    reply_bounded(reply, longest, |reply| reply.array(count), items.take(count), |reply, item| reply_item(reply, item))
+    reply_bounded(
+        reply,
+        longest,
+        |reply| reply.array(count),
+        items.take(count),
+        |reply, item| reply_item(reply, item),
+    )
 }
 
 /// Writes a string as a bulk string.

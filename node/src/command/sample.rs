@@ -103,7 +103,9 @@ impl Sample {
             let Some(found) = found else { return open(0, reply) };
             let (head, indexes) =
                 (|reply: &mut ReplyWriter<'_>| open(self.size(len), reply), self.indexes(len, &mut random));
-            if let Err(text) = reply_bounded(reply, longest, head, indexes, |reply, index| item(found, index, reply)) {
+            if let Err(text) =
+                reply_bounded(reply, longest, head, indexes, |reply, index| item(found, index, reply))
+            {
                 reply.error(&text);
             }
         });

@@ -59,7 +59,13 @@ pub struct Within {
 
 impl Within {
     pub fn new(bytes: usize) -> Self {
-        Self { bytes, most: Cell::new(0), behind_a_write: 100 << 20, has_written: Cell::new(false), denial: Cell::new(None) }
+        Self {
+            bytes,
+            most: Cell::new(0),
+            behind_a_write: 100 << 20,
+            has_written: Cell::new(false),
+            denial: Cell::new(None),
+        }
     }
 
     fn lent(&self) -> &dyn Leeway {

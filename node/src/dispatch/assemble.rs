@@ -100,14 +100,12 @@ impl Batch {
             self.out.clear();
             return self.tasks.clear();
         }
-        self.task_bytes = 0;
-        for task in &mut self.tasks {
-            match &mut task.state {
-                TaskState::Done(reply) if task.command < self.part.end => *reply = Rope::new(),
-                TaskState::Done(reply) => self.task_bytes += reply.len(),
-                TaskState::Pending | TaskState::Sent | TaskState::Failed => {}
+        for task in self.tasks.iter_mut().take_while(|task| task.command < self.part.end) {
+            if let TaskState::Done(reply) = &mut task.state {
+                *reply = Rope::new();
             }
         }
+        self.task_bytes = self.tasks.iter().map(Task::reply_bytes).sum();
         self.part = self.part.end..usize::MAX;
     }
 

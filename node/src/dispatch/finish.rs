@@ -150,12 +150,12 @@ impl Batch {
             self.confirm(node);
             self.bound_values(node);
             // One that has copied so much has ended its batch.
-            self.note_late(self.commands.len() - 1, node.clock().now().since(began));
+            self.add_time(self.commands.len() - 1, node.clock().now().since(began));
         }
     }
 
     /// A command has taken so much longer than is known, unless it was counted already.
-    pub(super) fn note_late(&mut self, command: usize, took: Duration) {
+    pub(super) fn add_time(&mut self, command: usize, took: Duration) {
         match self.late.last_mut() {
             _ if self.commands[command].counted != Counted::Nothing => {}
             Some((last, all)) if *last == command => *all += took,
@@ -168,7 +168,7 @@ impl Batch {
         for (task, later) in std::mem::take(&mut self.later) {
             let began = node.clock().now();
             let written = blocking(move || later.write()).await;
-            self.note_late(self.tasks[task].command, node.clock().now().since(began));
+            self.add_time(self.tasks[task].command, node.clock().now().since(began));
             match written {
                 Ok(reply) => self.tasks[task].state = TaskState::Done(reply),
                 Err(_) => self.fail_task(task, Failure::Down),

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use korum_protocol::command::{Flags, resolve};
 use korum_protocol::map::PartitionId;
-use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
 use super::batch::Batch;
@@ -53,13 +52,14 @@ impl Batch {
                 }
                 continue;
             }
-            let mut parser = RequestParser::unlimited();
-            let Some(args) = parser.whole(&input[range.clone()]) else { continue };
+            let mut reader = self.reader();
+            let Some((args, _)) = reader.first(&input[range.clone()]) else { continue };
             let Ok(spec) = resolve(&args) else { continue };
             let mut batch = Batch::new(random());
             while node.clock().now() < deadline {
                 batch.begin(node);
                 batch.set_source(self.means.source.clone());
+                batch.kept.clone_from(&self.kept);
                 batch.open(range.clone(), caller);
                 let view = node.view();
                 let is_known = batch.run(node, &view, spec, &args, caller)

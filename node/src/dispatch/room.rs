@@ -13,7 +13,7 @@ use korum_protocol::resp::Args;
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::route::Port;
-use crate::command::{Allowance, LENGTHY_ITEMS, Prospect, kept_places};
+use crate::command::{Allowance, Prospect};
 use crate::node::Node;
 use crate::replication::follow::STORED_TIMES;
 use crate::replication::link::Link;
@@ -127,14 +127,8 @@ fn demand(prospect: &Prospect<'_>, known: usize, likely: usize) -> Option<Demand
     let result = prospect.result_bytes();
     let known = known + if result == 0 { likely } else { 0 };
     (known + result >= ASKING_BYTES_MIN).then(|| {
-        let (args, bytes) = (prospect.args, prospect.args.bytes());
-        let is_one_value = kept_places(prospect.spec.id).is_some_and(|(first, step)| {
-            args.iter()
-                .take(LENGTHY_ITEMS)
-                .skip(first)
-                .step_by(step)
-                .any(|value| Source::shares(value.len(), bytes))
-        });
+        let bytes = prospect.args.bytes();
+        let is_one_value = prospect.kept_values().any(|value| Source::shares(value.len(), bytes));
         let copied =
             if is_one_value { 0 } else { bytes } + if prospect.is_result_kept() { 0 } else { result };
         Demand { stored: known + result, scratch: STORED_TIMES * copied }

@@ -177,7 +177,7 @@ impl Batch {
         let reply = std::mem::take(&mut self.scratch).into_held();
         self.tasks[task].state =
             TaskState::Done(self.means.later.take().map_or(reply, |later| later.write()));
-        self.note_late(command, node.clock().now().since(began));
+        self.add_time(command, node.clock().now().since(began));
         // The worker would need long to give back what they have grown to.
         self.effects = Default::default();
     }

@@ -106,7 +106,13 @@ pub fn error(lua: &Lua, text: &str) -> mlua::Result<Value> {
 
 /// Writes the value of a script as its reply; an error instead, if that would be over `longest` bytes. Every so many values it is
 /// asked whether it shall go on; if not, nothing is written.
-pub fn reply(value: &Value, is_resp3: bool, longest: usize, goes_on: &mut dyn FnMut() -> bool, reply: &mut ReplyWriter<'_>) {
+pub fn reply(
+    value: &Value,
+    is_resp3: bool,
+    longest: usize,
+    goes_on: &mut dyn FnMut() -> bool,
+    reply: &mut ReplyWriter<'_>,
+) {
     let start = reply.mark();
     let mut form = Form { is_resp3, longest: longest.min(REPLY_BYTES_MAX), start, values: 0, goes_on };
     match write(value, &mut form, reply, 0) {

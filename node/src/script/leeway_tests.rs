@@ -60,7 +60,8 @@ fn one_that_has_written_is_killed_at_its_bound_unless_it_allows_more_and_what_it
         for (flags, begin) in [("", "-OOM Script killed"), ("#!lua flags=allow-oom\n", ":1|")] {
             let mut bench = tight();
             bench.leeway.iter_mut().for_each(|leeway| leeway.behind_a_write = MB);
-            let reply = eval(&mut bench, &format!("{flags} redis.call('set', '{{k}}n', 1) {source} return 1"));
+            let reply =
+                eval(&mut bench, &format!("{flags} redis.call('set', '{{k}}n', 1) {source} return 1"));
             assert!(reply.starts_with(begin), "{source}: {reply}");
             assert_eq!(bench.leeway.take().and_then(|leeway| leeway.denial()), None, "it is not begun anew");
             assert_eq!(bench.words("get {k}n"), "$1|1|");

@@ -374,7 +374,13 @@ impl Vm {
             Ok((true, value)) if !self.watch.is_stopped() => {
                 let mut goes_on = || self.watch.look(&self.lua).is_ok();
                 // If it is stopped meanwhile, its caller tells why.
-                convert::reply(&value, self.watch.is_resp3(), call.allowance.longest(), &mut goes_on, &mut call.reply);
+                convert::reply(
+                    &value,
+                    self.watch.is_resp3(),
+                    call.allowance.longest(),
+                    &mut goes_on,
+                    &mut call.reply,
+                );
                 Ok(())
             }
             Ok((_, problem)) => Err(match problem_text(&problem) {

@@ -236,7 +236,8 @@ fn a_read_of_the_same_values_again_and_again_ends_at_what_clients_may_hold() {
     let _alone = alone();
     let cluster = Cluster::start_with(2, &["--maxmemory-clients", "16mb"]);
     let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "noeviction"));
-    let [here, also_here, there] = [("a", 0), ("b", 0), ("c", 1)].map(|(name, node)| cluster.key_of(name, node));
+    let [here, also_here, there] =
+        [("a", 0), ("b", 0), ("c", 1)].map(|(name, node)| cluster.key_of(name, node));
     assert!(run(&mut client, &format!("MSET {here} V {also_here} V {there} V"), 60_000).is_ok());
     for pair in [[&here, &here], [&there, &there], [&here, &also_here], [&here, &there]] {
         let keys = format!(" {} {}", pair[0], pair[1]);

@@ -3,7 +3,6 @@
 //! For: the commands on whole strings: get, set, with and without conditions and deadlines.
 //! Next: `number` counts, `range` works on parts, `lcs` compares.
 
-
 use super::args::{integer, invalid_expire, is, wrong_number};
 use korum_protocol::rope::HELD_BYTES_MIN;
 

@@ -4,7 +4,7 @@
 //! Not here: who waits for them (`forward`), who sends them (`serve`).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use korum_protocol::rope::{self, HELD_BYTES_MIN, Rope};
+use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use smallvec::{SmallVec, smallvec};
 
 use super::FRAME_BYTES;
@@ -63,11 +63,9 @@ impl Answers {
         }
         let next = || {
             let (status, length) = take_head(&mut body)?;
-            let mut bytes = body.split_to(length);
-            // Its head is copied, so that it can be looked at.
-            let mut reply = Rope::from(&bytes.split_to(length.min(rope::HEAD_BYTES))[..]);
-            reply.push(bytes);
-            Some(Answer::of(status, reply))
+            let mut reply = Rope::new();
+            reply.push(body.split_to(length));
+            Some(Answer::of(status, reply.with_head()))
         };
         Some(std::iter::from_fn(next).collect())
     }

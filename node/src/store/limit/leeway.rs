@@ -171,8 +171,9 @@ impl<'n> Stretch<'n> {
             let is_committed = evicts && asked + coming.bytes() >= (asked + most) / COMMITTED_PART;
             let all = if is_committed { all.min(most).max(all.saturating_sub(next)) } else { all };
             let room = || node.room_ahead(all, coming.bytes());
-            let last_room =
-                || std::iter::repeat_with(room).find(|room| *room != Room::Later || !wait.goes_on(SEARCH_WAIT));
+            let last_room = || {
+                std::iter::repeat_with(room).find(|room| *room != Room::Later || !wait.goes_on(SEARCH_WAIT))
+            };
             if all > most || matches!(last_room(), Some(Room::None(_))) {
                 return Err(Denied::NoRoom);
             }
@@ -198,7 +199,8 @@ impl<'n> Stretch<'n> {
             granted.unseen = None;
             return;
         }
-        let is_tight = bytes as u64 + Inlet::Client.allowance(node.live.maxmemory()) > node.spare_beside(coming.bytes());
+        let is_tight =
+            bytes as u64 + Inlet::Client.allowance(node.live.maxmemory()) > node.spare_beside(coming.bytes());
         coming.set(bytes);
         if is_tight && node.policy().is_some() {
             self.make_room(granted, want.more + bytes - needs, &wait);
@@ -222,7 +224,9 @@ impl<'n> Stretch<'n> {
             std::iter::repeat_with(turn).find(|turn| turn.is_some() || !wait.goes_on(TURN_WAIT)).flatten()
         });
         let mut progress = Progress::default();
-        while node.limit.stretches.excuse.look(node, next, &mut progress).is_none() && wait.goes_on(WAIT_MAX) {}
+        while node.limit.stretches.excuse.look(node, next, &mut progress).is_none() && wait.goes_on(WAIT_MAX)
+        {
+        }
     }
 }
 
@@ -283,7 +287,8 @@ impl Leeway for Stretch<'_> {
 
     fn overrun(&self) {
         let asked = self.attempt.asked();
-        let (had, most) = (asked + self.unseen(&mut self.granted.borrow_mut()), scratch::most_evicted(self.node));
+        let (had, most) =
+            (asked + self.unseen(&mut self.granted.borrow_mut()), scratch::most_evicted(self.node));
         let denial = if self.node.policy().is_some() && had < most {
             Denied::Later((OVERRUN_TIMES * had).min(most) - asked)
         } else {
