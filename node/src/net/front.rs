@@ -28,6 +28,8 @@ pub(super) struct Write {
     arguments: usize,
     /// Of the first few arguments, bytes.
     longest: usize,
+    /// That one stands where the store keeps a value as it came.
+    is_kept: bool,
 }
 
 impl Write {
@@ -44,14 +46,16 @@ impl Write {
         if !spec.subcommands.is_empty() {
             spec = lookup_in(spec, strings.next()?.1?)?;
         }
-        let longest = strings.take(VALUE_PLACES - 1).map(|(length, _)| length).max()?;
+        let (longest, place) = strings.map(|(length, _)| length).zip(1..VALUE_PLACES).max()?;
+        let is_kept =
+            kept_places(spec.id).is_some_and(|(first, step)| place >= first && (place - first) % step == 0);
         let adds = spec.flags.contains(Flags::WRITE) && spec.flags.contains(Flags::DENYOOM);
-        (adds || copies_of_unit(spec.id).is_some()).then_some(Self { spec, arguments, longest })
+        (adds || copies_of_unit(spec.id).is_some()).then_some(Self { spec, arguments, longest, is_kept })
     }
 
     /// Bytes that it takes while it runs, beside the request, which has so many.
     pub fn scratch(self, bytes: usize) -> usize {
-        if kept_places(self.spec.id).is_some() && Source::shares(self.longest, bytes) {
+        if self.is_kept && Source::shares(self.longest, bytes) {
             return 0;
         }
         // The frame of an effect holds long strings, and copies short ones.
@@ -125,6 +129,7 @@ mod tests {
         assert_eq!(["set k V EX 9", "HSET k f V", "LINSERT k AFTER p V"].map(copies), [Some(0); 3]);
         assert_eq!(["SADD k V", "ZADD k XX GT CH INCR 1 V"].map(copies), [Some(0); 2]);
         assert_eq!(["XADD k * f V", "MSET k V l V", "KORUM EXEC 0 w V"].map(copies), [Some(2); 3]);
+        assert_eq!(["HSET k V 1", "SET V 1", "LINSERT k AFTER V 1"].map(copies), [Some(2); 3]);
         assert_eq!(["KORUM EVAL 0 d s 1 k V", "EVAL s 1 k V"].map(copies), [Some(3), Some(4)]);
         assert_eq!(["GET V", "SREM k V", "EVAL_RO s 1 k V", "KORUM V", "V"].map(copies), [None; 5]);
     }

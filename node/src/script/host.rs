@@ -167,7 +167,7 @@ impl Host for Commands<'_, '_> {
     fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
         let (watch, bytes) = (self.watch, bytes_of(words));
         let is_resp3 = watch.is_resp3();
-        self.room_for(lua, 0, bytes)?;
+        self.room_for(lua, 0, if self.call.effects.is_recording() { 2 * bytes } else { bytes })?;
         let (mut short, ranges) = match arguments(words, bytes) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
@@ -229,9 +229,9 @@ impl<'c, 'a> Commands<'c, 'a> {
         })
     }
 
-    /// At its end the short strings of its effects are copied into a frame.
+    /// At its end its effects become a frame. Long strings are not copied for that here, but they are at its replicas.
     fn frame_bytes(&self) -> usize {
-        self.call.effects.rope().copied().len()
+        self.call.effects.rope().len()
     }
 
     /// Ends it for want of room.

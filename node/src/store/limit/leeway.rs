@@ -115,6 +115,8 @@ struct Granted<'n> {
     most: Option<usize>,
     /// For so many of them there has been room.
     had: usize,
+    /// As [`Want::has_written`], when it last asked.
+    has_written: bool,
     coming: Option<Coming<&'n Node>>,
     /// Once it has stood in line: its turn, if that has come.
     turn: Option<Option<MutexGuard<'n, ()>>>,
@@ -138,11 +140,14 @@ impl<'n> Stretch<'n> {
 
     /// Its bound, beyond what was foreseen.
     fn unseen(&self, granted: &mut Granted<'n>) -> usize {
-        let Granted { bytes, had, coming, unseen, .. } = granted;
+        let Granted { bytes, had, has_written, coming, unseen, .. } = granted;
         *unseen.get_or_insert_with(|| {
+            let beyond = BOUND_STEPS * self.step();
             let spare = self.node.spare_beside(coming.as_ref().map_or(0, Coming::bytes)) as usize;
+            // One that has written stays at its bound, where the rest of the tenth is for what is not counted of it.
+            let spare = spare.saturating_sub(if *has_written { beyond } else { 0 });
             *had = spare.min(*bytes).max(*had);
-            spare.max(*had) + BOUND_STEPS * self.step()
+            spare.max(*had) + beyond
         })
     }
 
@@ -269,6 +274,9 @@ impl Leeway for Stretch<'_> {
         let all = (want.held + want.more + want.maybe.saturating_sub(covered)).saturating_sub(self.foreseen);
         let is_new = all > granted.bytes + step;
         if want.has_written {
+            if !std::mem::replace(&mut granted.has_written, true) {
+                granted.unseen = None;
+            }
             if is_new || self.is_beyond(granted, needs) {
                 self.extend_behind_a_write(granted, all, needs, want);
             }
