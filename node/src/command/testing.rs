@@ -54,6 +54,7 @@ pub struct Within {
     pub most: Cell<usize>,
     pub behind_a_write: usize,
     has_written: Cell<bool>,
+    overdrawn: Cell<usize>,
     denial: Cell<Option<Denied>>,
 }
 
@@ -64,6 +65,7 @@ impl Within {
             most: Cell::new(0),
             behind_a_write: 100 << 20,
             has_written: Cell::new(false),
+            overdrawn: Cell::new(0),
             denial: Cell::new(None),
         }
     }
@@ -86,8 +88,13 @@ impl Leeway for Within {
         self.denial().map_or(Ok(Duration::ZERO), Err)
     }
 
+    fn overdraw(&self, want: Want) -> bool {
+        want.has_written && self.overdrawn.replace(want.held + want.more + (1 << 20)) == 0
+    }
+
     fn bound(&self) -> usize {
-        self.bytes + if self.has_written.get() { self.behind_a_write } else { 1 << 20 }
+        let beyond = if self.has_written.get() { self.behind_a_write } else { 1 << 20 };
+        self.overdrawn.get().max(self.bytes + beyond)
     }
 
     fn overrun(&self) {

@@ -27,10 +27,10 @@ use super::means::Means;
 use super::notable::Sampler;
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
-use super::room::{RoomMade, Which};
+use super::room::{RoomMade, Which, allowance};
 use super::slices::ARGUMENTS_MAX;
 use super::turn::{Patron, Wanted};
-use crate::command::{Allowance, Call, Later, Looks, Names};
+use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
 use crate::executor::{Effort, worker_number};
@@ -147,7 +147,6 @@ impl Batch {
                 looks: Looks::default(),
                 is_full: false,
                 growth_max: u64::MAX,
-                allowance: Allowance::ANY,
                 source: Source::none(),
                 later: None,
             },
@@ -464,7 +463,8 @@ impl Batch {
         let reply = ReplyWriter::holding(&mut self.out, caller.version);
         let databases = node.databases();
         let names = Names::of(&databases, caller);
-        run(&mut self.means.call(node, *args, &names, &mut keyspace, &mut effects, reply));
+        let call = self.means.call(node, *args, &names, &mut keyspace, &mut effects, reply);
+        run(&mut Call { allowance: allowance(node), ..call });
         publish::announce(node, &mut effects, &databases);
     }
 }

@@ -18,11 +18,10 @@ use super::blocking::park::{self, Ground, Outcome};
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
-use super::room::{Need, RoomMade, Which, allowance, room_for, scratch_of_request};
+use super::room::{Need, RoomMade, Which, allowance, allowance_of, room_for, scratch_of_request};
 use super::route::Port;
 use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
-use crate::command::allowance::asks_allowance;
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::records::keeps_records;
 use crate::command::{LENGTHY, Names, Prospect};
@@ -115,9 +114,6 @@ impl Batch {
         }
         if is_unit(spec.id) {
             self.means.growth_max = node.room_at_most();
-        }
-        if is_unit(spec.id) || asks_allowance(spec.id, args) {
-            self.means.allowance = allowance(node);
         }
         let visit =
             Visit { command, id, spec, args, caller, into, known, may_take_long: self.turn.is_some() };
@@ -231,7 +227,7 @@ impl Batch {
         let reply = ReplyWriter::holding(out, caller.version);
         let mut call =
             self.means.call(node, *args, &names, &mut partition.keyspace, &mut self.effects, reply);
-        call.leeway = leeway;
+        (call.leeway, call.allowance) = (leeway, allowance_of(node, spec, args));
         execute::run_on(spec.id, &mut call, &mut partition.history);
         if let Some(denial) = leeway.and_then(Leeway::denial) {
             debug_assert_eq!(self.effects.count(), 0, "what has written is not denied");

@@ -23,8 +23,6 @@ pub(super) struct Means {
     pub is_full: bool,
     /// As [`Call::growth_max`], for the last script.
     pub growth_max: u64,
-    /// As [`Call::allowance`], for the last command that asks it.
-    pub allowance: Allowance,
     /// What the requests are parts of, where long strings of them may be kept.
     pub source: Source,
     /// What the last of them has left to be written.
@@ -32,7 +30,7 @@ pub(super) struct Means {
 }
 
 impl Means {
-    /// A command on these keys.
+    /// A command on these keys, with no leeway and any allowance.
     pub fn call<'a>(
         &'a mut self,
         node: &'a Node,
@@ -42,7 +40,7 @@ impl Means {
         effects: &'a mut Effects,
         reply: ReplyWriter<'a>,
     ) -> Call<'a> {
-        let Self { now_ms, random, looks, is_full, growth_max, allowance, source, later } = self;
+        let Self { now_ms, random, looks, is_full, growth_max, source, later } = self;
         looks.tells_frequency = POLICIES[node.live.policy()].ends_with("lfu");
         Call {
             args,
@@ -52,7 +50,7 @@ impl Means {
             is_full: *is_full,
             growth_max: *growth_max,
             leeway: None,
-            allowance: *allowance,
+            allowance: Allowance::ANY,
             random,
             effects,
             looks,

@@ -12,6 +12,7 @@ use korum_protocol::resp::{Args, ReplyWriter};
 use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
 use super::parts::{Failure, Into, TaskRequest};
+use super::room::allowance_of;
 use super::route::{NOT_SERVED, Port, Route, route};
 use super::{execute, split};
 use crate::command::{LENGTHY, Names, Prospect, key};
@@ -171,6 +172,7 @@ impl Batch {
         let (effects, reply) =
             (&mut Effects::read_only(), ReplyWriter::holding(&mut self.out, caller.version));
         let mut call = self.means.call(node, *args, &names, &mut partition.keyspace, effects, reply);
+        call.allowance = allowance_of(node, spec, args);
         execute::run(spec.id, &mut call);
         true
     }

@@ -13,6 +13,7 @@ use korum_protocol::resp::Args;
 use super::caller::Caller;
 use super::forwarded::is_unit;
 use super::route::Port;
+use crate::command::allowance::asks_allowance;
 use crate::command::{Allowance, Prospect};
 use crate::node::Node;
 use crate::replication::follow::STORED_TIMES;
@@ -171,11 +172,25 @@ pub(super) fn scratch_of_request(spec: &CommandSpec, args: &Args<'_>) -> usize {
 }
 
 /// How long an answer may be now.
-#[must_use]
-pub fn allowance(node: &Node) -> Allowance {
+pub(super) fn allowance(node: &Node) -> Allowance {
     match (node.live.maxmemory_clients(), node.live.maxmemory()) {
         (0, _) => Allowance::ANY,
         (clients, 0) => Allowance::new(clients, u64::MAX),
         (clients, limit) => Allowance::new(clients, limit.saturating_sub(node.used_memory())),
+    }
+}
+
+/// The same for a command that asks it.
+#[inline]
+pub(super) fn allowance_of(node: &Node, spec: &CommandSpec, args: &Args<'_>) -> Allowance {
+    if is_unit(spec.id) || asks_allowance(spec.id, args) { allowance(node) } else { Allowance::ANY }
+}
+
+/// As [`Allowance::longest`].
+#[must_use]
+pub fn longest_answer(node: &Node) -> usize {
+    match node.live.maxmemory_clients() {
+        0 => Allowance::ANY.longest(),
+        clients => Allowance::new(clients, 0).longest(),
     }
 }

@@ -21,7 +21,7 @@ use super::assemble::{element, integer};
 use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::caller::Caller;
 use super::parts::{Combine, Into, Task, TaskRequest, TaskState};
-use super::room::allowance;
+use super::room::longest_answer;
 use super::route::NOT_SERVED;
 use crate::node::Node;
 use crate::store::row::AT_ONCE;
@@ -52,7 +52,7 @@ pub(super) fn split(
     if is_mget {
         batch.reply(caller.version).array(args.len() - 1);
     }
-    let (mut sum, start, longest) = (0, batch.last().start, allowance(node).longest());
+    let (mut sum, start, longest) = (0, batch.last().start, longest_answer(node));
     for (number, (first, &partition)) in keys.zip(&partitions).enumerate() {
         if number.is_multiple_of(AT_ONCE) {
             let next = partitions[number..].iter().zip((first..).step_by(width)).take(AT_ONCE);
@@ -114,7 +114,7 @@ impl Batch {
         if self.task_bytes == 0 {
             return;
         }
-        let longest = allowance(node).longest();
+        let longest = longest_answer(node);
         if self.task_bytes + self.out.len() <= longest {
             return;
         }

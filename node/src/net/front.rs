@@ -18,6 +18,8 @@ const HEADER_BYTES_MAX: usize = 16;
 const VALUE_PLACES: usize = 8;
 /// A string that is not kept as it came is copied so often: into the store, and into its effect.
 const COPIES: usize = 2;
+/// A name is copied so often more, since no effect or frame holds it.
+const NAME_COPIES: usize = 2;
 /// What each argument takes beside its bytes: where it stands in the request, and as an item of a collection.
 const ARGUMENT_BYTES: usize = 32;
 
@@ -28,8 +30,31 @@ pub(super) struct Write {
     arguments: usize,
     /// Of the first few arguments, bytes.
     longest: usize,
-    /// That one stands where the store keeps a value as it came.
-    is_kept: bool,
+    /// What that one is.
+    role: Role,
+}
+
+/// What a string of a request is to its command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// A value that the store keeps as it came.
+    Kept,
+    /// The name of a key, a field, a group or a consumer.
+    Name,
+    Other,
+}
+
+impl Role {
+    /// Of the argument at a place.
+    fn of(spec: &CommandSpec, place: usize) -> Self {
+        use CommandId::*;
+        match (kept_places(spec.id), spec.id) {
+            (Some((first, step)), _) if place >= first && (place - first).is_multiple_of(step) => Self::Kept,
+            (Some(_), _) | (_, HIncrBy | HIncrByFloat | XGroupCreate | XGroupCreateConsumer) => Self::Name,
+            _ if place == 1 && spec.first_key == 1 => Self::Name,
+            _ => Self::Other,
+        }
+    }
 }
 
 impl Write {
@@ -47,20 +72,26 @@ impl Write {
             spec = lookup_in(spec, strings.next()?.1?)?;
         }
         let (longest, place) = strings.map(|(length, _)| length).zip(1..VALUE_PLACES).max()?;
-        let is_kept =
-            kept_places(spec.id).is_some_and(|(first, step)| place >= first && (place - first) % step == 0);
         let adds = spec.flags.contains(Flags::WRITE) && spec.flags.contains(Flags::DENYOOM);
-        (adds || copies_of_unit(spec.id).is_some()).then_some(Self { spec, arguments, longest, is_kept })
+        (adds || copies_of_unit(spec.id).is_some()).then_some(Self {
+            spec,
+            arguments,
+            longest,
+            role: Role::of(spec, place),
+        })
     }
 
     /// Bytes that it takes while it runs, beside the request, which has so many.
     pub fn scratch(self, bytes: usize) -> usize {
-        if self.is_kept && Source::shares(self.longest, bytes) {
+        if self.role == Role::Kept && Source::shares(self.longest, bytes) {
             return 0;
         }
         // The frame of an effect holds long strings, and copies short ones.
         let framed = usize::from(bytes < HELD_BYTES_MIN * self.arguments);
-        (copies_of_unit(self.spec.id).unwrap_or(COPIES) + framed) * bytes + ARGUMENT_BYTES * self.arguments
+        let name = if self.role == Role::Name { NAME_COPIES * self.longest } else { 0 };
+        (copies_of_unit(self.spec.id).unwrap_or(COPIES) + framed) * bytes
+            + name
+            + ARGUMENT_BYTES * self.arguments
     }
 
     /// The same on a node that only passes it on, as a whole or in parts.
@@ -129,7 +160,7 @@ mod tests {
         assert_eq!(["set k V EX 9", "HSET k f V", "LINSERT k AFTER p V"].map(copies), [Some(0); 3]);
         assert_eq!(["SADD k V", "ZADD k XX GT CH INCR 1 V"].map(copies), [Some(0); 2]);
         assert_eq!(["XADD k * f V", "MSET k V l V", "KORUM EXEC 0 w V"].map(copies), [Some(2); 3]);
-        assert_eq!(["HSET k V 1", "SET V 1", "LINSERT k AFTER V 1"].map(copies), [Some(2); 3]);
+        assert_eq!(["HSET k V 1", "SET V 1", "INCR V", "XGROUP CREATE k V 0"].map(copies), [Some(4); 4]);
         assert_eq!(["KORUM EVAL 0 d s 1 k V", "EVAL s 1 k V"].map(copies), [Some(3), Some(4)]);
         assert_eq!(["GET V", "SREM k V", "EVAL_RO s 1 k V", "KORUM V", "V"].map(copies), [None; 5]);
     }

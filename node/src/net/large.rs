@@ -18,7 +18,7 @@ use super::clients::{Client, Flag};
 use super::connection::{Connection, READ_BYTES, Refusal};
 use crate::admin::stats::Counter;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
-use crate::dispatch::room::allowance;
+use crate::dispatch::room::longest_answer;
 use crate::dispatch::slices::Slices;
 use crate::executor::{Effort, aside_if, worker_number};
 use crate::net::socket::Socket;
@@ -98,7 +98,7 @@ impl Connection {
                 if self.output.len() >= WRITE_BYTES {
                     tokio::task::yield_now().await;
                 }
-                slices.take_reply(&self.output, &mut reply, allowance(&self.node).longest());
+                slices.take_reply(&self.output, &mut reply, longest_answer(&self.node));
                 self.output.clear();
             }
             drop(source);

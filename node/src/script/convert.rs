@@ -14,8 +14,8 @@
 //! double, …       {double = …}, …               {double = …}, {big_number = …}, …    double, big number, …
 //! ```
 
-use korum_protocol::resp::{Reply, ReplyWriter};
-use korum_protocol::rope::Mark;
+use korum_protocol::resp::{Reply, ReplyWriter, integer};
+use korum_protocol::rope::{HELD_BYTES_MIN, Mark};
 
 use mlua::{Lua, MultiValue, Table, Value};
 
@@ -28,6 +28,8 @@ const DEPTH_MAX: usize = 100;
 
 /// Values of a reply between two questions whether to go on.
 const VALUES: usize = 4096;
+/// What a value of a reply takes beside its bytes: decoded, and in a table.
+const VALUE_BYTES: usize = 96;
 /// The longest text of a number.
 const NUMBER_BYTES: usize = 24;
 
@@ -35,6 +37,18 @@ const NUMBER_BYTES: usize = 24;
 #[must_use]
 pub fn bytes_of(values: &MultiValue) -> usize {
     values.iter().map(|value| value.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len())).sum()
+}
+
+/// About what an encoded reply takes to become a value, bytes. Values of a short one are not counted.
+#[must_use]
+pub fn bytes_in_lua(reply: &[u8]) -> usize {
+    let (mut rest, mut values) = (if reply.len() < HELD_BYTES_MIN { &[] } else { reply }, 0);
+    while let Some(end) = memchr::memchr(b'\n', rest) {
+        let length = rest[..end].strip_prefix(b"$").and_then(|line| integer(line.trim_ascii_end()));
+        let string = length.and_then(|length| usize::try_from(length).ok()).map_or(0, |length| length + 2);
+        (rest, values) = (rest.get(end + 1 + string..).unwrap_or_default(), values + 1);
+    }
+    reply.len() + VALUE_BYTES * values
 }
 
 /// Why a value is no reply.

@@ -17,7 +17,7 @@ use korum_protocol::resp::{Args, ProtocolVersion, Reply, ReplyDecoder, ReplyWrit
 use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
 
-use super::convert::{bytes_of, to_lua};
+use super::convert::{bytes_in_lua, bytes_of, to_lua};
 use super::format::general;
 use super::invoke::Host;
 use super::vm::{MEMORY_MAX, make};
@@ -115,6 +115,8 @@ pub struct Commands<'c, 'a> {
     /// What the interpreter held when it began, and what its call did.
     lua_bytes: usize,
     held_bytes: usize,
+    /// Of its request.
+    argument_bytes: usize,
     /// Bytes that it has published.
     published: usize,
     /// Bytes by which it has made strings grow; one that it deletes is freed only at its end.
@@ -132,27 +134,17 @@ pub struct Terms {
     pub allows_full: bool,
 }
 
+/// Whether memory that a script asks for may be refused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Due {
+    Refusable,
+    /// It is for a change that is made already, such as for what was popped.
+    Owed,
+}
+
 impl Host for Commands<'_, '_> {
     fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
-        let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
-        let (own, Want { held, has_written, .. }) =
-            (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(0));
-        // Any instruction may copy all that it holds, unseen. What it has written is taken for that copy.
-        let copy = own.saturating_sub(held.saturating_sub(self.held_bytes));
-        // One that cannot be begun anew would be killed for a step that takes more.
-        let made = if has_written { copy.saturating_sub(self.call.args.bytes()) } else { 0 };
-        let want = Want {
-            held: held + own + outside,
-            more: more + self.frame_bytes(),
-            maybe: copy.max(DOUBLING_TIMES * made).saturating_sub(more),
-            has_written: has_written || self.terms.allows_full,
-        };
-        match leeway.grant(want) {
-            Ok(waited) => self.watch.excuse(waited),
-            Err(_) if self.terms.allows_full => {}
-            Err(_) => return Err(self.stop(lua)),
-        }
-        self.set_bound(lua)
+        self.ask(lua, outside, more, Due::Refusable)
     }
 
     fn ran_out(&self, lua: &Lua) {
@@ -181,12 +173,14 @@ impl Host for Commands<'_, '_> {
         };
         let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
+        let effects = self.call.effects.count();
         if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out) {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
-        self.room_for(lua, size, size)?;
+        let due = if self.call.effects.count() > effects { Due::Owed } else { Due::Refusable };
+        self.ask(lua, size, bytes_in_lua(&out), due)?;
         Ok(match ReplyDecoder::new().decode(&mut out) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
             Ok(Some(reply)) => Ok(make(lua, size, || to_lua(lua, &reply, is_resp3))?),
@@ -204,7 +198,8 @@ impl<'c, 'a> Commands<'c, 'a> {
         let rights = rights_of(call)?;
         watch.ask_as(rights.clone());
         let (marks_access, database) = (call.looks.marks_access, call.names.database());
-        let (lua_bytes, held_bytes) = (lua.used_memory(), call.want(0).held);
+        let (lua_bytes, held_bytes, argument_bytes) =
+            (lua.used_memory(), call.want(0).held, call.args.bytes());
         Ok(Self {
             call,
             watch,
@@ -214,9 +209,44 @@ impl<'c, 'a> Commands<'c, 'a> {
             marks_access,
             lua_bytes,
             held_bytes,
+            argument_bytes,
             published: 0,
             grown: 0,
         })
+    }
+
+    /// Sets its bound, before its arguments are made, which take so many bytes.
+    ///
+    /// # Errors
+    /// When it is stopped.
+    pub fn begin(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
+        // What its transaction has taken so far, nobody may have asked for.
+        if self.call.effects.count() > 0 { self.ask(lua, 0, bytes, Due::Owed) } else { self.set_bound(lua) }
+    }
+
+    /// As [`Host::room_for`].
+    fn ask(&self, lua: &Lua, outside: usize, more: usize, due: Due) -> mlua::Result<()> {
+        let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
+        let (own, Want { held, has_written, .. }) =
+            (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(0));
+        // Any instruction may copy all that it holds, unseen. What it has written is taken for that copy.
+        let copy = own.saturating_sub(held.saturating_sub(self.held_bytes));
+        // It is not begun anew for a step that takes more, but killed.
+        let may_be_killed = has_written && !self.terms.allows_full;
+        let doubling =
+            if may_be_killed { DOUBLING_TIMES * copy.saturating_sub(self.argument_bytes) } else { 0 };
+        let want = Want {
+            held: held + own + outside,
+            more: more + self.frame_bytes(),
+            maybe: copy.max(doubling).saturating_sub(more),
+            has_written: has_written || self.terms.allows_full,
+        };
+        match leeway.grant(want) {
+            Ok(waited) => self.watch.excuse(waited),
+            Err(_) if self.terms.allows_full || due == Due::Owed && leeway.overdraw(want) => {}
+            Err(_) => return Err(self.stop(lua)),
+        }
+        self.set_bound(lua)
     }
 
     /// What its interpreter may hold, bytes. One instruction may take any multiple of what is there, unseen: it fails at the
@@ -239,11 +269,8 @@ impl<'c, 'a> Commands<'c, 'a> {
         self.watch.stop(lua, if self.call.effects.count() == 0 { NO_ROOM } else { KILLED }.to_owned())
     }
 
-    /// Tells that to the interpreter.
-    ///
-    /// # Errors
-    /// Never with an interpreter that has its memory from Rust.
-    pub fn set_bound(&self, lua: &Lua) -> mlua::Result<()> {
+    /// Tells its bound to the interpreter.
+    fn set_bound(&self, lua: &Lua) -> mlua::Result<()> {
         self.call.leeway.map_or(Ok(()), |_| lua.set_memory_limit(self.bound()).map(drop))
     }
 

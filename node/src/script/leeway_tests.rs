@@ -70,6 +70,28 @@ fn one_that_has_written_is_killed_at_its_bound_unless_it_allows_more_and_what_it
 }
 
 #[test]
+fn what_it_has_popped_it_gets_once_though_there_is_no_room() {
+    for (pops, begin) in [(1, "$2000000|"), (2, "-OOM Script killed")] {
+        let mut bench = tight();
+        bench.words(&format!("rpush {{k}}l {0} {0}{0}{0}{0} v", pops.to_string().repeat(2 * MB)));
+        bench.leeway = Some(Within::new(bench.keyspace.memory_bytes() + MB));
+        bench.leeway.iter_mut().for_each(|leeway| leeway.behind_a_write = 0);
+        let source = format!("local s for i = 1, {pops} do s = redis.call('lpop', '{{k}}l') end return s");
+        assert!(eval(&mut bench, &source).starts_with(begin), "{pops}");
+    }
+}
+
+#[test]
+fn each_item_of_a_long_reply_counts() {
+    let mut bench = tight();
+    bench.words(&format!("rpush {{k}}l{}", " item".repeat(20_000)));
+    let before = bench.keyspace.memory_bytes();
+    assert_eq!(eval(&mut bench, "return #redis.call('lrange', '{k}l', 0, -1)"), ":20000|");
+    let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
+    assert!((2 * MB..5 * MB / 2).contains(&asked), "{asked}");
+}
+
+#[test]
 fn a_command_that_does_not_fit_behind_a_write_fails_alone() {
     for command in ["'setrange', '{k}r', 9e6, 'v'", "'bitop', 'not', '{k}r', 'k'"] {
         let mut bench = tight();
@@ -83,16 +105,16 @@ fn a_command_that_does_not_fit_behind_a_write_fails_alone() {
 }
 
 #[test]
-fn what_it_has_stored_counts_and_so_does_what_it_has_replaced() {
+fn what_it_has_stored_or_replaced_counts_and_once_more_for_its_replicas() {
     for key in ["'{k}' .. i", "'k'"] {
         let mut bench = tight();
         let before = bench.keyspace.memory_bytes();
         eval(
             &mut bench,
-            &format!("local s = string.rep('v', 1.2e6) for i = 1, 10 do redis.call('set', {key}, s) end"),
+            &format!("local s = string.rep('v', 8e5) for i = 1, 10 do redis.call('set', {key}, s) end"),
         );
         let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
-        assert!((12 * MB..15 * MB).contains(&asked), "{key}: {asked}");
+        assert!((16 * MB..22 * MB).contains(&asked), "{key}: {asked}");
     }
 }
 

@@ -345,8 +345,9 @@ impl Vm {
         [keys, arguments]: [&Args<'_>; 2],
     ) -> mlua::Result<(bool, Value)> {
         let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
-        commands.set_bound(&self.lua)?;
-        let tables = make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?)));
+        let tables = commands
+            .begin(&self.lua, size)
+            .and_then(|()| make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?))));
         let outcome = tables.and_then(|(keys, arguments)| {
             invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))
         });

@@ -295,3 +295,17 @@ fn room_is_made_for_a_string_that_is_doubled_behind_a_write_and_a_wider_step_is_
         assert_within_the_tenth(&cluster, 0);
     }
 }
+
+#[test]
+fn a_script_is_not_killed_for_what_it_has_popped_or_its_transaction_has_copied() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "noeviction");
+    assert_eq!(run(&mut client, "RPUSH {t}l V V", 12_000_000).integer(), Some(2));
+    fill_without_eviction(&mut client, "k");
+    assert_eq!(run(&mut client, "DEL k:0 k:1 k:2", 0).integer(), Some(3));
+    let copied = run(&mut client, "MULTI;SET {t}n 1;COPY {t}l {t}m;EVAL return{1} 1 {t};DEL {t}m;EXEC", 0);
+    assert_eq!(copied.items()[2].items()[0].integer(), Some(1), "{copied:?}");
+    let popped = eval(&mut client, "return #redis.call('LPOP', KEYS[1])", "{t}l");
+    assert_eq!(popped.integer(), Some(12_000_000), "{popped:?}");
+}

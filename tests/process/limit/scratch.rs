@@ -234,7 +234,7 @@ fn a_write_of_very_many_arguments_is_refused_within_the_tenth_where_no_key_may_g
 #[test]
 fn a_read_of_the_same_values_again_and_again_ends_at_what_clients_may_hold() {
     let _alone = alone();
-    let cluster = Cluster::start_with(2, &["--maxmemory-clients", "16mb"]);
+    let cluster = Cluster::start_with(2, &["--replication", "2", "--maxmemory-clients", "16mb"]);
     let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, "noeviction"));
     let [here, also_here, there] =
         [("a", 0), ("b", 0), ("c", 1)].map(|(name, node)| cluster.key_of(name, node));
@@ -247,4 +247,9 @@ fn a_read_of_the_same_values_again_and_again_ends_at_what_clients_may_hold() {
         }
         assert_eq!(run(&mut client, &format!("MGET{}", keys.repeat(50)), 0).items().len(), 100);
     }
+    let keyless = format!("EVAL return{{{}}} 0 V", "ARGV[1],".repeat(20));
+    assert!(run(&mut client, &keyless, 1 << 20).text().contains("too large"));
+    assert_eq!(run(&mut client, &format!("DEL {there};SADD {there} V"), 60_000).integer(), Some(1));
+    let of_a_copy = format!("READONLY;SRANDMEMBER {there} -500");
+    assert!(run(&mut cluster.cluster_port(0), &of_a_copy, 0).text().contains("too large"));
 }

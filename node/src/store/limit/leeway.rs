@@ -28,6 +28,8 @@ const COMMITTED_PART: usize = 8;
 const STEP_BYTES_MIN: usize = 1 << 20;
 /// So many such steps lie between the room that a command has and its bound.
 const BOUND_STEPS: usize = 4;
+/// A worker that evicts gives up when it has found nothing so often: partitions may be busy for a moment.
+const QUICK_TRIES: usize = 8;
 /// One that has met its bound gets so many times as much: to double a string, Lua holds it five times and has asked for two.
 const OVERRUN_TIMES: usize = 3;
 
@@ -38,6 +40,10 @@ pub trait Leeway {
     /// # Errors
     /// When the command has to end without writing; from then on always. If it has written, only this is not to be taken.
     fn grant(&self, want: Want) -> Result<Duration, Denied>;
+
+    /// Grants what one that has written was refused, and little beyond, since that would be lost else; false from the
+    /// second time on.
+    fn overdraw(&self, want: Want) -> bool;
 
     /// The most that it may hold without telling, bytes; as [`Want::held`]. It moves with what is granted.
     fn bound(&self) -> usize;
@@ -58,7 +64,7 @@ pub struct Want {
     pub more: usize,
     /// Bytes beyond those that it may take without telling.
     pub maybe: usize,
-    /// It cannot be begun anew, as when it has changed something already.
+    /// It has changed something, or is to be treated so: it cannot be begun anew.
     pub has_written: bool,
 }
 
@@ -117,6 +123,7 @@ struct Granted<'n> {
     had: usize,
     /// As [`Want::has_written`], when it last asked.
     has_written: bool,
+    is_overdrawn: bool,
     coming: Option<Coming<&'n Node>>,
     /// Once it has stood in line: its turn, if that has come.
     turn: Option<Option<MutexGuard<'n, ()>>>,
@@ -221,7 +228,9 @@ impl<'n> Stretch<'n> {
     fn make_room(&self, granted: &mut Granted<'n>, next: usize, wait: &Wait<'_>) {
         let node = self.node;
         if self.attempt == Attempt::Quick {
-            while wait.lasts(WAIT_MAX) && node.limit.here.pay_excess(node) {}
+            for _ in 0..QUICK_TRIES {
+                while wait.lasts(WAIT_MAX) && node.limit.here.pay_excess(node) {}
+            }
             return;
         }
         let turn = || node.limit.stretches.turn.try_lock().ok();
@@ -269,9 +278,9 @@ impl Leeway for Stretch<'_> {
         self.denial().map_or(Ok(()), Err)?;
         let (step, granted) = (self.step(), &mut *self.granted.borrow_mut());
         let (needs, waited) = ((want.held + want.more).saturating_sub(self.foreseen), granted.waited);
-        // Its bound leaves it that much.
-        let covered = if want.has_written { BOUND_STEPS * step } else { 0 };
-        let all = (want.held + want.more + want.maybe.saturating_sub(covered)).saturating_sub(self.foreseen);
+        // Behind a write, what its bound leaves it anyway is not asked for.
+        let maybe = want.maybe.saturating_sub(if want.has_written { BOUND_STEPS * step } else { 0 });
+        let all = (want.held + want.more + maybe).saturating_sub(self.foreseen);
         let is_new = all > granted.bytes + step;
         if want.has_written {
             if !std::mem::replace(&mut granted.has_written, true) {
@@ -287,6 +296,16 @@ impl Leeway for Stretch<'_> {
             self.extend(granted, all, want).inspect_err(|&denial| self.denial.set(Some(denial)))?;
         }
         Ok(granted.waited - waited)
+    }
+
+    fn overdraw(&self, want: Want) -> bool {
+        let (step, granted) = (self.step(), &mut *self.granted.borrow_mut());
+        if !want.has_written || std::mem::replace(&mut granted.is_overdrawn, true) {
+            return false;
+        }
+        let bound = (want.held + want.more + step).saturating_sub(self.foreseen);
+        (granted.had, granted.unseen) = (bound.saturating_sub(BOUND_STEPS * step), None);
+        true
     }
 
     fn bound(&self) -> usize {
