@@ -15,18 +15,19 @@ use super::{Names, bitmap};
 use crate::store::partition::Partition;
 use crate::store::{Keyspace, ValueRef, integer};
 
-/// A string that ends before so many bytes is not looked at.
+/// Strings that end before so many bytes, all of a transaction together, are not looked at.
 const END_MIN: usize = 64 << 10;
 
 /// May [`growth`] be more than 0? Needs no lock.
 #[must_use]
 #[inline]
 pub fn may_grow(id: CommandId, args: &Args<'_>) -> bool {
-    let is_far = |args: Args<'_>| resolve(&args).is_ok_and(|spec| far_end(spec.id, &args).is_some());
-    match unit_of(id, args) {
-        Some(unit) => unit.commands().any(is_far),
-        None => far_end(id, args).is_some(),
-    }
+    let end = |args: Args<'_>| named_end(resolve(&args).ok()?.id, &args);
+    let ends = match unit_of(id, args) {
+        Some(unit) => unit.commands().filter_map(end).sum(),
+        None => named_end(id, args).unwrap_or(0),
+    };
+    ends >= END_MIN
 }
 
 /// As [`growth`], but 0 for a transaction that will do nothing.
@@ -43,7 +44,7 @@ pub fn growth_on(id: CommandId, args: &Args<'_>, names: &Names, partition: &Part
 pub fn growth(id: CommandId, args: &Args<'_>, names: &Names, keyspace: &Keyspace, now_ms: u64) -> usize {
     let mut ends = BTreeMap::new();
     let mut note = |id, args: &Args<'_>, names: &Names| {
-        if let Some(end) = far_end(id, args) {
+        if let Some(end) = named_end(id, args) {
             let farthest = ends.entry(names.at(args, 1).to_vec()).or_default();
             *farthest = end.max(*farthest);
         }
@@ -66,9 +67,9 @@ fn unit_of<'a>(id: CommandId, args: &Args<'a>) -> Option<Unit<'a>> {
 }
 
 #[inline]
-fn far_end(id: CommandId, args: &Args<'_>) -> Option<usize> {
+fn named_end(id: CommandId, args: &Args<'_>) -> Option<usize> {
     let has_offset = matches!(id, CommandId::SetRange | CommandId::SetBit | CommandId::BitField);
-    has_offset.then(|| end_of(id, args, 0)).filter(|end| (END_MIN..=BULK_BYTES_MAX).contains(end))
+    has_offset.then(|| end_of(id, args, 0)).filter(|&end| end <= BULK_BYTES_MAX)
 }
 
 /// How long the string has to be that a command changes in place, which has `len` bytes now; 0 if it changes none.

@@ -15,6 +15,8 @@ impl Call<'_> {
     #[must_use]
     pub fn want(&self, more: usize) -> Want {
         let held = self.keyspace.memory_bytes() + self.effects.memory_bytes();
+        // At its end its effects become a frame. Long strings are not copied for that here, but they are at its replicas.
+        let more = more + self.effects.rope().len();
         Want { held, more, maybe: 0, has_written: self.effects.count() > 0 }
     }
 
@@ -41,7 +43,12 @@ impl Call<'_> {
     /// # Errors
     /// With the text of the reply.
     pub fn room_for(&self, bytes: usize) -> Result<(), Stop> {
-        let Some(leeway) = self.leeway.filter(|_| bytes >= HELD_BYTES_MIN) else { return Ok(()) };
+        if bytes < HELD_BYTES_MIN { Ok(()) } else { self.room_to_go_on(bytes) }
+    }
+
+    /// Returns when there is room for what it has taken so far, and for so many bytes.
+    pub(super) fn room_to_go_on(&self, bytes: usize) -> Result<(), Stop> {
+        let Some(leeway) = self.leeway else { return Ok(()) };
         leeway.grant(self.want(bytes)).map(drop).map_err(|_| OUT_OF_MEMORY.into())
     }
 }

@@ -12,7 +12,6 @@ use korum_protocol::id::Position;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
-use super::allowance::asks_allowance;
 use super::string::REPLY_TOO_LARGE;
 use super::unit::Unit;
 use super::{Call, Names, SYNTAX_ERROR};
@@ -73,13 +72,17 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
             },
             Err(error) => call.reply.error_bytes(&error.reply()),
             Ok(spec) if is_too_much(call, spec) => call.reply.error(TOO_MUCH),
+            Ok(spec) if spec.flags.contains(Flags::DENYOOM) && call.room_to_go_on(0).is_err() => {
+                call.reply.error(OUT_OF_MEMORY);
+            }
+            Ok(spec) if spec.flags.contains(Flags::READONLY) && call.allowance.longest() == 0 => {
+                call.reply.error(REPLY_TOO_LARGE);
+            }
             Ok(spec) => {
                 run(call, spec, args, &names, marks_access);
                 let has_failed = call.reply.is_error_since(before);
                 call.looks.ran(spec.id, has_failed);
-                if asks_allowance(spec.id, &args) {
-                    call.allowance = call.allowance.behind(&call.reply, before);
-                }
+                call.allowance = call.allowance.behind(&call.reply, before);
             }
         }
         if call.leeway.and_then(Leeway::denial).is_some() {

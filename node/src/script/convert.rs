@@ -118,7 +118,7 @@ pub fn error(lua: &Lua, text: &str) -> mlua::Result<Value> {
     Ok(Value::Table(table))
 }
 
-/// Writes the value of a script as its reply; an error instead, if that would be over `longest` bytes. Every so many values it is
+/// Writes the value of a script as its reply; an error instead, if values are left behind `longest` bytes. Every so many values it is
 /// asked whether it shall go on; if not, nothing is written.
 pub fn reply(
     value: &Value,
@@ -156,6 +156,10 @@ fn write(value: &Value, form: &mut Form<'_>, reply: &mut ReplyWriter<'_>, depth:
     if form.values.is_multiple_of(VALUES) && !(form.goes_on)() {
         return Err(Ended::Stopped);
     }
+    // One string may stand in it any number of times.
+    if reply.written_since(form.start) > form.longest {
+        return Err(Ended::TooLarge);
+    }
     match value {
         Value::String(text) => reply.bulk(&text.as_bytes()),
         Value::Integer(number) => reply.integer(*number),
@@ -166,8 +170,7 @@ fn write(value: &Value, form: &mut Form<'_>, reply: &mut ReplyWriter<'_>, depth:
         Value::Table(table) => return write_table(table, form, reply, depth + 1),
         _ => reply.null(),
     }
-    // One string may stand in it any number of times.
-    if reply.written_since(form.start) > form.longest { Err(Ended::TooLarge) } else { Ok(()) }
+    Ok(())
 }
 
 fn write_table(
@@ -176,9 +179,6 @@ fn write_table(
     reply: &mut ReplyWriter<'_>,
     depth: usize,
 ) -> Result<(), Ended> {
-    if reply.written_since(form.start) > form.longest {
-        return Err(Ended::TooLarge);
-    }
     let get = |name: &str| table.raw_get::<Value>(name).unwrap_or(Value::Nil);
     if let Value::String(text) = get("err") {
         reply.error_bytes(&text.as_bytes());

@@ -227,8 +227,8 @@ impl<'c, 'a> Commands<'c, 'a> {
     /// As [`Host::room_for`].
     fn ask(&self, lua: &Lua, outside: usize, more: usize, due: Due) -> mlua::Result<()> {
         let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
-        let (own, Want { held, has_written, .. }) =
-            (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(0));
+        let (own, Want { held, has_written, more: next, .. }) =
+            (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(more));
         // Any instruction may copy all that it holds, unseen. What it has written is taken for that copy.
         let copy = own.saturating_sub(held.saturating_sub(self.held_bytes));
         // It is not begun anew for a step that takes more, but killed.
@@ -237,7 +237,7 @@ impl<'c, 'a> Commands<'c, 'a> {
             if may_be_killed { DOUBLING_TIMES * copy.saturating_sub(self.argument_bytes) } else { 0 };
         let want = Want {
             held: held + own + outside,
-            more: more + self.frame_bytes(),
+            more: next,
             maybe: copy.max(doubling).saturating_sub(more),
             has_written: has_written || self.terms.allows_full,
         };
@@ -254,14 +254,10 @@ impl<'c, 'a> Commands<'c, 'a> {
     fn bound(&self) -> usize {
         let may_stop = !self.terms.reads_only && !self.terms.allows_full;
         self.call.leeway.filter(|_| may_stop).map_or(MEMORY_MAX, |leeway| {
-            let room = leeway.bound().saturating_sub(self.call.want(0).held + self.frame_bytes());
+            let Want { held, more, .. } = self.call.want(0);
+            let room = leeway.bound().saturating_sub(held + more);
             self.lua_bytes.saturating_add(room).min(MEMORY_MAX)
         })
-    }
-
-    /// At its end its effects become a frame. Long strings are not copied for that here, but they are at its replicas.
-    fn frame_bytes(&self) -> usize {
-        self.call.effects.rope().len()
     }
 
     /// Ends it for want of room.

@@ -309,3 +309,25 @@ fn a_script_is_not_killed_for_what_it_has_popped_or_its_transaction_has_copied()
     let popped = eval(&mut client, "return #redis.call('LPOP', KEYS[1])", "{t}l");
     assert_eq!(popped.integer(), Some(12_000_000), "{popped:?}");
 }
+
+#[test]
+fn a_transaction_of_many_short_commands_that_make_much_keeps_within_the_tenth() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "noeviction");
+    assert!(run(&mut client, "SET {t} V", 60_000).is_ok());
+    fill_without_eviction(&mut client, "k");
+    assert_eq!(run(&mut client, "DEL k:0 k:1 k:2", 0).integer(), Some(3));
+    let mut transaction = |command: &str| {
+        let commands: String = (0..2000).map(|number| command.replace('#', &number.to_string())).collect();
+        run(&mut client, &format!("MULTI;{commands}EXEC"), 0)
+    };
+    assert!(
+        transaction("SETRANGE {t}# 60000 v;").text().starts_with("EXECABORT"),
+        "that is known beforehand"
+    );
+    let copied = transaction("COPY {t} {t}#;");
+    assert_eq!(copied.items()[0].integer(), Some(1));
+    assert!(copied.items()[1999].text().starts_with("OOM"));
+    assert_within_the_tenth(&cluster, 0);
+}

@@ -247,6 +247,8 @@ fn a_read_of_the_same_values_again_and_again_ends_at_what_clients_may_hold() {
         }
         assert_eq!(run(&mut client, &format!("MGET{}", keys.repeat(50)), 0).items().len(), 100);
     }
+    let reads = run(&mut client, &format!("MULTI;{}EXEC", format!("GET {here};").repeat(500)), 0);
+    assert_eq!([0, 499].map(|at| reads.items()[at].text().contains("too large")), [false, true]);
     let keyless = format!("EVAL return{{{}}} 0 V", "ARGV[1],".repeat(20));
     assert!(run(&mut client, &keyless, 1 << 20).text().contains("too large"));
     assert_eq!(run(&mut client, &format!("DEL {there};SADD {there} V"), 60_000).integer(), Some(1));

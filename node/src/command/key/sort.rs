@@ -13,12 +13,14 @@ use korum_protocol::resp::number::float;
 use crate::command::args::{integer, is};
 use crate::command::string::REPLY_TOO_LARGE;
 use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE};
-use crate::store::{Classes, Collection, List, ListChange, Value, ValueRef};
+use crate::store::{Classes, Collection, EntryRef, List, ListChange, Value, ValueRef};
 
 type Bytes = Box<[u8]>;
 
 /// The pattern that means the item itself.
 const ITSELF: &[u8] = b"#";
+/// What an item takes beside its bytes while it is sorted: its place, its weight, and its number.
+const ORDER_BYTES: usize = 64;
 
 /// What is asked for.
 #[derive(Default)]
@@ -202,6 +204,10 @@ pub fn sort_ro(call: &mut Call<'_>) {
 fn run(call: &mut Call<'_>, may_store: bool) -> Result<(), Stop> {
     let mut options = Options::parse(&call.args, may_store)?;
     let place = call.place(1);
+    let source = options.target.and_then(|_| call.keyspace.peek(place.key, call.now_ms)).map(EntryRef::value);
+    if let Some(source @ (ValueRef::List(_) | ValueRef::Set(_) | ValueRef::SortedSet(_))) = source {
+        call.room_for(source.state_bytes() + ORDER_BYTES * source.items())?;
+    }
     let (mut items, has_no_order) = match call.read(place) {
         Some(entry) => items(entry.value())?,
         None => (Vec::new(), false),

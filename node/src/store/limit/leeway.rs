@@ -238,9 +238,8 @@ impl<'n> Stretch<'n> {
             std::iter::repeat_with(turn).find(|turn| turn.is_some() || !wait.goes_on(TURN_WAIT)).flatten()
         });
         let mut progress = Progress::default();
-        while node.limit.stretches.excuse.look(node, next, &mut progress).is_none() && wait.goes_on(WAIT_MAX)
-        {
-        }
+        let excuse = &node.limit.stretches.excuse;
+        while excuse.look(node, next, &mut progress).is_none() && wait.goes_on(WAIT_MAX) {}
     }
 }
 
