@@ -28,6 +28,8 @@ const COMMITTED_PART: usize = 8;
 const STEP_BYTES_MIN: usize = 1 << 20;
 /// So many such steps lie between the room that a command has and its bound.
 const BOUND_STEPS: usize = 4;
+/// This part more is reckoned for one that has written: it may go on to the last key, and gaps of those that went stay resident.
+const GAPS_PART: usize = 16;
 /// A worker that evicts gives up when it has found nothing so often: partitions may be busy for a moment.
 const QUICK_TRIES: usize = 8;
 /// One that has met its bound gets so many times as much: to double a string, Lua holds it five times and has asked for two.
@@ -143,6 +145,12 @@ impl<'n> Stretch<'n> {
     /// So many bytes are not asked for.
     fn step(&self) -> usize {
         ((self.node.live.maxmemory() / FREE_PART) as usize).max(STEP_BYTES_MIN)
+    }
+
+    /// Bytes that it holds and is about to take, beyond what was foreseen.
+    fn needs(&self, want: Want) -> usize {
+        let bytes = (want.held + want.more).saturating_sub(self.foreseen);
+        bytes + if want.has_written { bytes / GAPS_PART } else { 0 }
     }
 
     /// Its bound, beyond what was foreseen.
@@ -276,10 +284,10 @@ impl Leeway for Stretch<'_> {
     fn grant(&self, want: Want) -> Result<Duration, Denied> {
         self.denial().map_or(Ok(()), Err)?;
         let (step, granted) = (self.step(), &mut *self.granted.borrow_mut());
-        let (needs, waited) = ((want.held + want.more).saturating_sub(self.foreseen), granted.waited);
+        let (needs, waited) = (self.needs(want), granted.waited);
         // Behind a write, what its bound leaves it anyway is not asked for.
         let maybe = want.maybe.saturating_sub(if want.has_written { BOUND_STEPS * step } else { 0 });
-        let all = (want.held + want.more + maybe).saturating_sub(self.foreseen);
+        let all = self.needs(Want { more: want.more + maybe, ..want });
         let is_new = all > granted.bytes + step;
         if want.has_written {
             if !std::mem::replace(&mut granted.has_written, true) {
@@ -302,7 +310,7 @@ impl Leeway for Stretch<'_> {
         if !want.has_written || std::mem::replace(&mut granted.is_overdrawn, true) {
             return false;
         }
-        let bound = (want.held + want.more + step).saturating_sub(self.foreseen);
+        let bound = self.needs(want) + step;
         (granted.had, granted.unseen) = (bound.saturating_sub(BOUND_STEPS * step), None);
         true
     }
