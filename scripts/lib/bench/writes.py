@@ -18,6 +18,7 @@ SET_SCRIPT = "return redis.call('SET', KEYS[1], ARGV[1])"
 MAKING_SCRIPT = "return redis.call('SET', KEYS[1], string.rep('v', ARGV[1]))"
 APPENDING_SCRIPT = ("local s, part = '', string.rep('v', ARGV[1] / 16) for i = 1, 16 do s = s .. part end "
                     "return redis.call('SET', KEYS[1], s)")
+PUSHING_SCRIPT = "for i = 1, ARGV[1] / 1000 do redis.call('RPUSH', KEYS[1], string.rep('v', 1000)) end return 1"
 
 
 def parts(value, count):
@@ -55,6 +56,7 @@ MANNERS = {
                                 ("SORT", f"{{{key}}}", "GET", f"{{{key}}}*", "STORE", f"{{{key}}}2")],
     "lua": lambda key, value: [("EVAL", MAKING_SCRIPT, 1, key, len(value))],
     "dots": lambda key, value: [("EVAL", APPENDING_SCRIPT, 1, key, len(value))],
+    "pushes": lambda key, value: [("EVAL", PUSHING_SCRIPT, 1, key, len(value))],
 }
 
 
