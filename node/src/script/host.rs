@@ -1,7 +1,9 @@
 //! `redis.call` and `redis.pcall`: a command of a script, as a nested call on the script's partition.
 //!
-//! For: which commands a script may run on which keys, and the errors that Redis gives else; how much memory it asks for.
-//! Not here: how a script comes to it (`invoke`), conversions (`convert`).
+//! For: which commands a script may run on which keys, and the errors that Redis gives else.
+//! Not here: how a script comes to it (`invoke`), how much memory it asks for (`room`), conversions (`convert`).
+
+mod room;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,17 +19,18 @@ use korum_protocol::resp::{Args, ProtocolVersion, Reply, ReplyDecoder, ReplyWrit
 use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
 
+use self::room::Due;
 use super::convert::{bytes_in_lua, bytes_of, to_lua};
 use super::format::general;
 use super::invoke::Host;
-use super::vm::{MEMORY_MAX, make};
+use super::vm::make;
 use super::watch::Watch;
 use crate::acl::log::Denied;
 use crate::command::growth::{growth, may_grow};
 use crate::command::transaction::EFFECT_BYTES_MAX;
 use crate::command::{Call, Prospect, Stop, connection, server, stream};
 use crate::dispatch::execute;
-use crate::store::limit::{OUT_OF_MEMORY, Want};
+use crate::store::limit::OUT_OF_MEMORY;
 use crate::store::{Keyspace, Source};
 
 const NO_COMMAND: &str = "ERR Please specify at least one argument for this redis lib call";
@@ -43,11 +46,6 @@ const UNDECLARED: &str = "ERR Script attempted to access keys, and was given non
 const KEY_TOO_LONG: &str = "ERR the key is too long; keys have at most 16 MB";
 const RIGHTS_CHANGED: &str = "NOPERM The rights of this user have just changed; ask again";
 const TOO_MUCH: &str = "ERR the script changes too much at once; split it into smaller ones";
-const NO_ROOM: &str = "OOM the script would take too much of 'maxmemory', and has written nothing: let it work on less at a time, or give it the flag allow-oom or no-writes";
-const KILLED: &str = "OOM Script killed: there is no more room for it under 'maxmemory'. What it had written stays. Let it work on less at a time, or give it the flag allow-oom";
-
-/// To double a string, Lua takes so many times its length more.
-const DOUBLING_TIMES: usize = 4;
 
 /// Bytes that one script may publish: they wait in memory until it is done.
 const PUBLISHED_BYTES_MAX: usize = 16 << 20;
@@ -134,32 +132,19 @@ pub struct Terms {
     pub allows_full: bool,
 }
 
-/// Whether memory that a script asks for may be refused.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Due {
-    Refusable,
-    /// It is for a change that is made already, such as for what was popped.
-    Owed,
-}
-
 impl Host for Commands<'_, '_> {
     fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
         self.ask(lua, outside, more, Due::Refusable)
     }
 
     fn ran_out(&self, lua: &Lua) {
-        if let Some(leeway) = self.call.leeway.filter(|_| self.bound() < MEMORY_MAX) {
-            if self.call.effects.count() == 0 {
-                leeway.overrun();
-            }
-            self.stop(lua);
-        }
+        self.stop_at_bound(lua);
     }
 
     fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
         let (watch, bytes) = (self.watch, bytes_of(words));
         let is_resp3 = watch.is_resp3();
-        self.room_for(lua, 0, if self.call.effects.is_recording() { 2 * bytes } else { bytes })?;
+        self.room_for_command(lua, bytes)?;
         let (mut short, ranges) = match arguments(words, bytes) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
@@ -213,61 +198,6 @@ impl<'c, 'a> Commands<'c, 'a> {
             published: 0,
             grown: 0,
         })
-    }
-
-    /// Sets its bound, before its arguments are made, which take so many bytes.
-    ///
-    /// # Errors
-    /// When it is stopped.
-    pub fn begin(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {
-        // What its transaction has taken so far, nobody may have asked for.
-        if self.call.effects.count() > 0 { self.ask(lua, 0, bytes, Due::Owed) } else { self.set_bound(lua) }
-    }
-
-    /// As [`Host::room_for`].
-    fn ask(&self, lua: &Lua, outside: usize, more: usize, due: Due) -> mlua::Result<()> {
-        let Some(leeway) = self.call.leeway.filter(|_| !self.terms.reads_only) else { return Ok(()) };
-        let (own, Want { held, has_written, more: next, .. }) =
-            (lua.used_memory().saturating_sub(self.lua_bytes), self.call.want(more));
-        // Any instruction may copy all that it holds, unseen. What it has written is taken for that copy.
-        let copy = own.saturating_sub(held.saturating_sub(self.held_bytes));
-        // It is not begun anew for a step that takes more, but killed.
-        let may_be_killed = has_written && !self.terms.allows_full;
-        let doubling =
-            if may_be_killed { DOUBLING_TIMES * copy.saturating_sub(self.argument_bytes) } else { 0 };
-        let want = Want {
-            held: held + own + outside,
-            more: next,
-            maybe: copy.max(doubling).saturating_sub(more),
-            has_written: has_written || self.terms.allows_full,
-        };
-        match leeway.grant(want) {
-            Ok(waited) => self.watch.excuse(waited),
-            Err(_) if self.terms.allows_full || due == Due::Owed && leeway.overdraw(want) => {}
-            Err(_) => return Err(self.stop(lua)),
-        }
-        self.set_bound(lua)
-    }
-
-    /// What its interpreter may hold, bytes. One instruction may take any multiple of what is there, unseen: it fails at the
-    /// bound of the script's leeway.
-    fn bound(&self) -> usize {
-        let may_stop = !self.terms.reads_only && !self.terms.allows_full;
-        self.call.leeway.filter(|_| may_stop).map_or(MEMORY_MAX, |leeway| {
-            let Want { held, more, .. } = self.call.want(0);
-            let room = leeway.bound().saturating_sub(held + more);
-            self.lua_bytes.saturating_add(room).min(MEMORY_MAX)
-        })
-    }
-
-    /// Ends it for want of room.
-    fn stop(&self, lua: &Lua) -> mlua::Error {
-        self.watch.stop(lua, if self.call.effects.count() == 0 { NO_ROOM } else { KILLED }.to_owned())
-    }
-
-    /// Tells its bound to the interpreter.
-    fn set_bound(&self, lua: &Lua) -> mlua::Result<()> {
-        self.call.leeway.map_or(Ok(()), |_| lua.set_memory_limit(self.bound()).map(drop))
     }
 
     fn run(
