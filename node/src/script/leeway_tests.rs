@@ -109,12 +109,13 @@ fn what_it_has_stored_or_replaced_counts_and_once_more_for_its_replicas() {
     for key in ["'{k}' .. i", "'k'"] {
         let mut bench = tight();
         let before = bench.keyspace.memory_bytes();
+        bench.leeway = Some(Within::new(before + 5 * MB));
         eval(
             &mut bench,
-            &format!("local s = string.rep('v', 8e5) for i = 1, 10 do redis.call('set', {key}, s) end"),
+            &format!("local s = string.rep('v', 1.2e6) for i = 1, 10 do redis.call('set', {key}, s) end"),
         );
         let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
-        assert!((16 * MB..22 * MB).contains(&asked), "{key}: {asked}");
+        assert!((24 * MB..28 * MB).contains(&asked), "{key}: {asked}");
     }
 }
 
