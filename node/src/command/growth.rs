@@ -1,6 +1,7 @@
 //! How much a short request makes strings grow, told before it runs.
 //!
-//! For: room for `SETBIT` and kin, whose few bytes may ask for 512 MB: made afterwards, it would cost every key.
+//! For: room for `SETBIT` and kin, whose few bytes may ask for 512 MB: made afterwards, it would cost every key. And for
+//! the `COPY`s of a transaction, of which none is refused once it has begun.
 //! Not here: making room (`store::limit`), how long it takes (`lengthy`).
 
 use std::collections::BTreeMap;
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 use korum_protocol::command::{CommandId, resolve};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
+use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::transaction::is_called_off;
 use super::unit::Unit;
@@ -22,7 +24,10 @@ const END_MIN: usize = 64 << 10;
 #[must_use]
 #[inline]
 pub fn may_grow(id: CommandId, args: &Args<'_>) -> bool {
-    let end = |args: Args<'_>| named_end(resolve(&args).ok()?.id, &args);
+    let end = |args: Args<'_>| match resolve(&args).ok()?.id {
+        CommandId::Copy => Some(HELD_BYTES_MIN),
+        id => named_end(id, &args),
+    };
     let ends = match unit_of(id, args) {
         Some(unit) => unit.commands().filter_map(end).sum(),
         None => named_end(id, args).unwrap_or(0),
@@ -38,11 +43,11 @@ pub fn growth_on(id: CommandId, args: &Args<'_>, names: &Names, partition: &Part
     if is_void { 0 } else { growth(id, args, names, keyspace, now_ms) }
 }
 
-/// Bytes by which a command or a transaction makes strings longer, at offsets that it names. Each command is judged by
-/// the keys as they are before the first.
+/// Bytes by which a command or a transaction makes strings longer, at offsets that it names, and what a transaction
+/// copies: long values are shared. Each command is judged by the keys as they are before the first.
 #[must_use]
 pub fn growth(id: CommandId, args: &Args<'_>, names: &Names, keyspace: &Keyspace, now_ms: u64) -> usize {
-    let mut ends = BTreeMap::new();
+    let (mut ends, mut copied) = (BTreeMap::new(), 0);
     let mut note = |id, args: &Args<'_>, names: &Names| {
         if let Some(end) = named_end(id, args) {
             let farthest = ends.entry(names.at(args, 1).to_vec()).or_default();
@@ -50,7 +55,14 @@ pub fn growth(id: CommandId, args: &Args<'_>, names: &Names, keyspace: &Keyspace
         }
     };
     match unit_of(id, args) {
-        Some(unit) => unit.foresee(names, |spec, args, names| note(spec.id, args, names)),
+        Some(unit) => unit.foresee(names, |spec, args, names| {
+            note(spec.id, args, names);
+            if spec.id == CommandId::Copy
+                && let Some(source) = keyspace.peek(names.at(args, 1), now_ms)
+            {
+                copied += source.heap_bytes().min(HELD_BYTES_MIN);
+            }
+        }),
         None => note(id, args, names),
     }
     let more = |(key, end): (Vec<u8>, usize)| match keyspace.peek(&key, now_ms).map(|entry| entry.value()) {
@@ -58,7 +70,7 @@ pub fn growth(id: CommandId, args: &Args<'_>, names: &Names, keyspace: &Keyspace
         Some(_) => 0,
         None => end,
     };
-    ends.into_iter().map(more).sum()
+    copied + ends.into_iter().map(more).sum::<usize>()
 }
 
 #[inline]

@@ -2,7 +2,7 @@
 //!
 //! For: room for pending entries of streams and for deadlines of fields. Each takes some hundred bytes, ten times what names it
 //! in a request, if anything does; and Redis counts most such commands among those that add nothing.
-//! Not here: how room is made (`store::limit::leeway`), the records themselves (`store::xstream`, `store::hash`).
+//! Not here: how room is made (`store::limit::stretch`), the records themselves (`store::xstream`, `store::hash`).
 
 use korum_protocol::command::CommandId;
 

@@ -7,11 +7,12 @@
 //! Nobody keeps a list of who watches what. `WATCH` takes the position at which the partition stands, and `EXEC`
 //! shows it again: the partition's history tells whether an effect since then took place where the key stands.
 
-use korum_protocol::command::{CommandId, CommandSpec, Flags, resolve};
+use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, resolve};
 use korum_protocol::id::Position;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
+use super::allowance::asks_allowance;
 use super::string::REPLY_TOO_LARGE;
 use super::unit::Unit;
 use super::{Call, Names, SYNTAX_ERROR};
@@ -19,7 +20,7 @@ use crate::dispatch::execute;
 use crate::replication::history::History;
 use crate::store::Keyspace;
 use crate::store::database::{split, stored};
-use crate::store::limit::{Leeway, OUT_OF_MEMORY};
+use crate::store::limit::{Leeway, OUT_OF_MEMORY, Unbroken};
 
 /// Bytes of effects after which the commands of a unit that write are refused: with what one more command can make of
 /// its values, they still fit into one message. A unit of plain writes stays under it, since its request does.
@@ -55,6 +56,7 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
     {
         return abort_for_memory(call);
     }
+    let reads_only = resolve(&call.args).is_ok_and(|spec| spec.id == CommandId::KorumExecRo);
     let head = call.reply.mark();
     call.reply.array(unit.count());
     let start = call.reply.mark();
@@ -72,17 +74,15 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
             },
             Err(error) => call.reply.error_bytes(&error.reply()),
             Ok(spec) if is_too_much(call, spec) => call.reply.error(TOO_MUCH),
-            Ok(spec) if spec.flags.contains(Flags::DENYOOM) && call.room_to_go_on(0).is_err() => {
-                call.reply.error(OUT_OF_MEMORY);
-            }
-            Ok(spec) if spec.flags.contains(Flags::READONLY) && call.allowance.longest() == 0 => {
-                call.reply.error(REPLY_TOO_LARGE);
-            }
+            Ok(_) if reads_only && call.allowance.longest() == 0 => call.reply.error(REPLY_TOO_LARGE),
             Ok(spec) => {
                 run(call, spec, args, &names, marks_access);
                 let has_failed = call.reply.is_error_since(before);
                 call.looks.ran(spec.id, has_failed);
-                call.allowance = call.allowance.behind(&call.reply, before);
+                // Beside writes only pops add up: what is not read might be deleted next.
+                if reads_only || spec.flags.contains(Flags::WRITE) && asks_allowance(spec.id, &args) {
+                    call.allowance = call.allowance.behind(&call.reply, before);
+                }
             }
         }
         if call.leeway.and_then(Leeway::denial).is_some() {
@@ -106,9 +106,14 @@ pub(super) fn is_called_off(unit: Unit<'_>, keyspace: &Keyspace, history: &Histo
     unit.watched().any(|(key, since, swaps)| has_changed(keyspace, history, now_ms, key, since, swaps))
 }
 
-/// Runs a command that is a part of the call's.
+/// Runs a command that is a part of the call's. A script is stopped as it is anywhere: it might never end.
 fn run(call: &mut Call<'_>, spec: &CommandSpec, args: Args<'_>, names: &Names, marks_access: bool) {
+    let unbroken = call.leeway.filter(|_| spec.group != Group::Scripting).map(Unbroken);
     let mut nested = call.nested(args, names);
+    nested.leeway = unbroken.as_ref().map(|it| it as &dyn Leeway).or(nested.leeway);
+    if spec.flags.contains(Flags::DENYOOM) && nested.room_to_go_on(0).is_err() {
+        return nested.reply.error(OUT_OF_MEMORY);
+    }
     nested.looks.prepare(spec, marks_access);
     execute::run(spec.id, &mut nested);
 }

@@ -105,6 +105,15 @@ fn pops_share_what_their_answer_may_take() {
 }
 
 #[test]
+fn beside_writes_no_command_is_refused_for_what_was_read_before_it() {
+    let mut room = Room::new(8);
+    room.allowance = Allowance::new(1000, 0);
+    let set = format!("SET a {}", "x".repeat(1000));
+    let reply = room.exec(&[], &[&set, "RPUSH l 1 2 3", "GET a", "LPOP l 2", "LRANGE l 0 -1", "DEL l"]);
+    assert!(reply.ends_with("x|*2|$1|1|$1|2|*1|$1|3|:1|"), "{reply}");
+}
+
+#[test]
 fn a_watched_key_that_changed_in_between_stops_everything() {
     let mut room = Room::new(8);
     let watched = room.watch("a");

@@ -4,7 +4,7 @@
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
 //! node (`here`) and on those that have copies (`peers`), values on their way (`coming`, `booking`) and copies of them (`scratch`),
 //! who gives how much (`shares`), making it (`evictor`), which keys go (`evict`, `pins`), writes that bring more than they tell
-//! (`surplus`, `leeway`).
+//! (`surplus`, `leeway`, `stretch`).
 //!
 //! Used memory is what the node needs without data, its data and backlogs, and what the allocator loses on these. Data and
 //! backlogs are counted exactly, with every change. The loss is measured: resident memory against what is counted, the
@@ -28,6 +28,7 @@ mod pins;
 mod ration;
 mod scratch;
 mod shares;
+mod stretch;
 mod surplus;
 mod swell;
 mod tell;
@@ -49,8 +50,7 @@ use self::brim::Brim;
 pub use self::brim::{BRIM_LOOK, Inlet};
 pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
-use self::leeway::Stretches;
-pub use self::leeway::{Attempt, Denied, Leeway, Stretch, Want};
+pub use self::leeway::{Denied, Leeway, Unbroken, Want};
 pub use self::pages::choose_pages;
 use self::peers::Peers;
 pub use self::peers::room_for_copy;
@@ -60,6 +60,8 @@ use self::ration::Ration;
 pub use self::scratch::Scratch;
 use self::scratch::Scratches;
 use self::shares::Shares;
+use self::stretch::Stretches;
+pub use self::stretch::{Attempt, Stretch};
 use self::surplus::Surplus;
 use self::swell::Swell;
 use self::watch::Watch;

@@ -322,12 +322,22 @@ fn a_transaction_of_many_short_commands_that_make_much_keeps_within_the_tenth() 
         let commands: String = (0..2000).map(|number| command.replace('#', &number.to_string())).collect();
         run(&mut client, &format!("MULTI;{commands}EXEC"), 0)
     };
-    assert!(
-        transaction("SETRANGE {t}# 60000 v;").text().starts_with("EXECABORT"),
-        "that is known beforehand"
-    );
-    let copied = transaction("COPY {t} {t}#;");
-    assert_eq!(copied.items()[0].integer(), Some(1));
-    assert!(copied.items()[1999].text().starts_with("OOM"));
+    for command in ["SETRANGE {t}# 60000 v;", "COPY {t} {t}#;"] {
+        assert!(transaction(command).text().starts_with("EXECABORT"), "{command}");
+    }
+    assert_eq!(run(&mut client, "EXISTS {t}0", 0).integer(), Some(0));
     assert_within_the_tenth(&cluster, 0);
+}
+
+#[test]
+fn nothing_of_a_transaction_that_has_written_is_refused_for_want_of_room() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "noeviction");
+    assert_eq!(run(&mut client, "RPUSH {t}l V V", 12_000_000).integer(), Some(2));
+    assert!(run(&mut client, "SET {t}s V", 1_000_000).is_ok());
+    fill_without_eviction(&mut client, "k");
+    assert_eq!(run(&mut client, "DEL k:0 k:1 k:2", 0).integer(), Some(3));
+    let replies = run(&mut client, "MULTI;COPY {t}l {t}m;INCR {t}n;BITOP NOT {t}b {t}s;EXEC", 0);
+    assert_eq!(replies.items(), [1, 1, 1_000_000].map(Reply::Integer), "{replies:?}");
 }

@@ -1,7 +1,7 @@
 //! What a script that may write asks for under a memory limit.
 //!
 //! For: telling its leeway what it holds and may take next, keeping its interpreter within that, and ending it without room.
-//! Not here: how room is made, and when there is none (`store::limit::leeway`).
+//! Not here: how room is made, and when there is none (`store::limit::stretch`).
 
 use mlua::Lua;
 
