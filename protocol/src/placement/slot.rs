@@ -42,24 +42,35 @@ const fn tables() -> [[u16; 256]; 8] {
 /// CRC16/XMODEM: polynomial 0x1021, initial value 0, nothing reflected.
 #[must_use]
 pub fn crc16(bytes: &[u8]) -> u16 {
-    let at = |after: usize, byte: u8| TABLES[after][usize::from(byte)];
-    let (chunks, rest) = bytes.as_chunks::<8>();
-    let mut crc = 0u16;
-    for chunk in chunks {
-        let [high, low] = crc.to_be_bytes();
-        crc = at(7, chunk[0] ^ high)
-            ^ at(6, chunk[1] ^ low)
-            ^ at(5, chunk[2])
-            ^ at(4, chunk[3])
-            ^ at(3, chunk[4])
-            ^ at(2, chunk[5])
-            ^ at(1, chunk[6])
-            ^ at(0, chunk[7]);
-    }
-    for &byte in rest {
-        crc = (crc << 8) ^ at(0, (crc >> 8) as u8 ^ byte);
-    }
-    crc
+    let (first, words) = words(bytes);
+    words.fold(step(0, first), step)
+}
+
+/// Bytes as words of eight, the earliest byte lowest: the first word, and the others. Zeros fill the front of the first,
+/// which change no checksum that begins at zero.
+#[inline(always)]
+fn words(bytes: &[u8]) -> (u64, impl Iterator<Item = u64>) {
+    let (front, words) = bytes.get(1..).unwrap_or_default().as_rchunks::<8>();
+    let first = match bytes.first_chunk() {
+        Some(first) => u64::from_le_bytes(*first) << (8 * (7 - front.len())),
+        None => bytes.iter().fold(0, |word, &byte| word >> 8 | u64::from(byte) << 56),
+    };
+    (first, words.iter().map(|word| u64::from_le_bytes(*word)))
+}
+
+/// The checksum behind one more word.
+#[inline(always)]
+fn step(crc: u16, word: u64) -> u16 {
+    let bytes = (word ^ u64::from(crc.swap_bytes())).to_be_bytes();
+    (0..8).fold(0, |crc, after| crc ^ TABLES[after][usize::from(bytes[after])])
+}
+
+/// Is one of its bytes `{`? Only a zero borrows from a top bit that it does not have.
+#[inline(always)]
+fn has_brace(word: u64) -> bool {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let others = word ^ (ONES * u64::from(b'{'));
+    others.wrapping_sub(ONES) & !others & (ONES << 7) != 0
 }
 
 /// The part of a key that is hashed: what stands between its first `{` and the first `}` after it,
@@ -77,7 +88,11 @@ pub fn hash_tag(key: &[u8]) -> &[u8] {
 /// The slot of a key, `0..SLOTS`.
 #[must_use]
 pub fn slot_of(key: &[u8]) -> u16 {
-    crc16(hash_tag(key)) % SLOTS
+    // In one pass: a search of its own for the tag, which few keys have, would take as long as the checksum.
+    let untagged = |crc, word| (!has_brace(word)).then(|| step(crc, word));
+    let (first, mut words) = words(key);
+    let crc = untagged(0, first).and_then(|crc| words.try_fold(crc, untagged));
+    crc.unwrap_or_else(|| crc16(hash_tag(key))) % SLOTS
 }
 
 #[cfg(test)]
@@ -112,6 +127,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_tag_is_found_wherever_it_stands(
+            key in proptest::collection::vec(prop_oneof![8 => any::<u8>(), 1 => Just(b'{'), 1 => Just(b'}')], 0..40)
+        ) {
+            prop_assert_eq!(slot_of(&key), crc16(hash_tag(&key)) % SLOTS);
+        }
+
         #[test]
         fn checksum_equals_the_bitwise_definition(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             let mut crc = 0u16;
