@@ -16,6 +16,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::collection::Collection;
+use super::equal::are_equal;
 use super::evict::Heat;
 use super::garbage::LARGE_VALUE_BYTES;
 use super::hash::Hash;
@@ -164,10 +165,17 @@ impl<'a> EntryRef<'a> {
         Some(u32::from_le_bytes(number))
     }
 
+    #[inline(always)]
     fn wide(self) -> Option<&'a Wide> {
-        self.wide_number().and_then(|number| self.wide.get(number))
+        if self.kind() < KIND_WIDE { None } else { self.find_wide() }
     }
 
+    #[inline(never)]
+    fn find_wide(self) -> Option<&'a Wide> {
+        self.wide.get(self.wide_number()?)
+    }
+
+    #[inline(always)]
     fn far(self) -> Option<&'a Far> {
         if self.kind() == KIND_FAR
             && let Some(Wide::Far(far)) = self.wide()
@@ -179,9 +187,9 @@ impl<'a> EntryRef<'a> {
     }
 
     /// Whether it is the entry of this key.
-    #[inline]
+    #[inline(always)]
     pub(super) fn is_of(self, key: &[u8]) -> bool {
-        self.key() == key
+        are_equal(self.key(), key)
     }
 
     /// The key.
@@ -294,7 +302,7 @@ impl<'a> EntryRef<'a> {
 
     /// Bytes of its own, wherever they are.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn heap_bytes(self) -> usize {
         self.packed_len() + self.wide().map_or(0, Wide::heap_bytes)
     }

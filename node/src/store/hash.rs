@@ -8,6 +8,7 @@
 //! another copy without missing a field.
 
 use super::collection::{Collection, Scan};
+use super::equal::are_equal;
 use super::gather::{Mover, Pieces};
 use super::item::Item;
 use super::members::Members;
@@ -226,7 +227,7 @@ impl<'a> HashRef<'a> {
             FormRef::Packed(packed) => {
                 let mut items = packed.iter();
                 while let (Some(found), Some(value)) = (items.next(), items.next()) {
-                    if found == field {
+                    if are_equal(found, field) {
                         return Some(Item::Plain(value));
                     }
                 }

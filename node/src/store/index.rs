@@ -11,6 +11,8 @@
 //! counts those that have passed it, so a search ends at the first group that none has passed, and what is removed leaves
 //! no trace.
 
+use wide::u8x16;
+
 use super::allocator::fitting;
 use super::gather::Mover;
 
@@ -53,26 +55,21 @@ impl Group {
     /// The slots with this tag.
     #[inline]
     fn slots(&self, tag: u8) -> Slots {
-        const ONES: u128 = u128::from_le_bytes([1; 16]);
-        const LOW_BITS: u128 = ONES * 0x7F;
-        const TAGS: u128 = (1 << (8 * SLOTS)) - 1;
         let mut tags = [0; 16];
         tags[..SLOTS].copy_from_slice(&self.tags);
-        let other = u128::from_le_bytes(tags) ^ (ONES * u128::from(tag));
-        // The top bit of each byte that is zero: no carry leaves a byte.
-        Slots(!(((other & LOW_BITS) + LOW_BITS) | other | LOW_BITS) & TAGS)
+        Slots(u8x16::from_array(tags).simd_eq(u8x16::splat(tag)).to_bitmask())
     }
 }
 
-/// Slots of a group, as one bit in the byte of each.
-struct Slots(u128);
+/// Slots of a group, a bit each; the bits behind them mean nothing.
+struct Slots(u32);
 
 impl Iterator for Slots {
     type Item = usize;
 
     #[inline]
     fn next(&mut self) -> Option<usize> {
-        let slot = self.0.trailing_zeros() as usize / 8;
+        let slot = self.0.trailing_zeros() as usize;
         self.0 &= self.0.wrapping_sub(1);
         (slot < SLOTS).then_some(slot)
     }
@@ -156,6 +153,17 @@ impl Index {
             at = self.behind(at);
         }
         None
+    }
+
+    /// The reference that most likely has this hash.
+    #[inline]
+    pub(super) fn likeliest(&self, hash: u64) -> Option<Reference> {
+        let (home, tag) = self.home(hash);
+        let group = self.groups.get(home)?;
+        match group.slots(tag).next() {
+            Some(slot) => Some(group.references[slot]),
+            None => self.get(self.find(hash, |_| true)?),
+        }
     }
 
     /// All references that may have this hash.

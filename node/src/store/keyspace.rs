@@ -174,8 +174,9 @@ impl Keyspace {
     /// The slot of a living entry; an expired one is removed, and its `Delete` recorded.
     fn living(&mut self, place: Place<'_>, now_ms: u64, effects: &mut Effects) -> Option<Slot> {
         let slot = self.table.find(place.position, place.key)?;
-        if !self.table.get(slot).is_expired(now_ms) {
-            if self.table.get(slot).field_deadline_ms().is_some_and(|deadline| now_ms > deadline) {
+        let entry = self.table.get(slot);
+        if !entry.is_expired(now_ms) {
+            if entry.field_deadline_ms().is_some_and(|deadline| now_ms > deadline) {
                 // A command may look once for each of its arguments.
                 let most = if effects.steps() < FIELDS_AT_ONCE { FIELDS_AT_ONCE } else { 0 };
                 self.end_fields(place, now_ms, most, effects);
@@ -229,8 +230,7 @@ impl Keyspace {
     /// As [`Self::look`], and marks an access.
     pub fn read(&mut self, place: Place<'_>, now_ms: u64, effects: &mut Effects) -> Option<EntryRef<'_>> {
         let slot = self.living(place, now_ms, effects)?;
-        self.table.touch(slot, seconds(now_ms));
-        Some(self.table.get(slot))
+        Some(self.table.touch(slot, seconds(now_ms)))
     }
 
     /// As [`Self::read`], for a short string.

@@ -18,6 +18,7 @@ mod segment;
 mod index;
 mod arena;
 pub mod entry;
+mod equal;
 mod inline;
 mod wide;
 pub mod value;

@@ -10,6 +10,7 @@
 use std::ops::Range;
 
 use super::allocator::fitting;
+use super::equal::are_equal;
 use super::gather::Mover;
 
 /// A sequence of byte strings. Equal if the items are.
@@ -116,7 +117,7 @@ impl<'a> PackedRef<'a> {
     #[must_use]
     pub fn position(self, item: &[u8], group: usize) -> Option<usize> {
         let (mut items, mut number) = (self.iter(), 0);
-        while items.next()? != item {
+        while !are_equal(items.next()?, item) {
             for _ in 1..group {
                 items.next_place();
             }
@@ -218,6 +219,9 @@ impl Packed {
     /// Puts another item in the place of the one with this index, which is there.
     pub fn replace(&mut self, index: usize, item: &[u8]) {
         let Some((start, content)) = self.place(index) else { return };
+        if content.len() == item.len() {
+            return self.bytes[content].copy_from_slice(item);
+        }
         self.splice(start, item_bytes(content.len()), item_bytes(item.len()));
         write(item, &mut self.bytes[start..start + item_bytes(item.len())]);
     }

@@ -57,6 +57,17 @@ impl Held<'_> {
     pub fn count(&mut self) {
         self.is_counted = true;
     }
+
+    #[inline(never)]
+    fn settle_the_count(&mut self) {
+        let now = self.partition.keyspace.memory_bytes() + self.partition.history.memory_bytes();
+        let before = self.partition.counted_bytes;
+        if now != before {
+            self.partition.counted_bytes = now;
+            // Modulo 2^64 a smaller one is added just as well.
+            self.counted_bytes.fetch_add(now.wrapping_sub(before), Relaxed);
+        }
+    }
 }
 
 impl Deref for Held<'_> {
@@ -76,17 +87,10 @@ impl DerefMut for Held<'_> {
 }
 
 impl Drop for Held<'_> {
-    #[inline]
+    #[inline(always)]
     fn drop(&mut self) {
-        if !self.is_counted {
-            return;
-        }
-        let now = self.partition.keyspace.memory_bytes() + self.partition.history.memory_bytes();
-        let before = self.partition.counted_bytes;
-        if now != before {
-            self.partition.counted_bytes = now;
-            // Modulo 2^64 a smaller one is added just as well.
-            self.counted_bytes.fetch_add(now.wrapping_sub(before), Relaxed);
+        if self.is_counted {
+            self.settle_the_count();
         }
     }
 }
@@ -182,16 +186,22 @@ impl Store {
         &self.lines[usize::from(id)]
     }
 
-    /// Asks for what commands read of a partition, and for what they change of it if that `is_written`.
+    /// Asks for what short commands read of a partition, and for what they change of it if that `is_written`.
     #[inline]
     pub fn fetch(&self, id: PartitionId, is_written: bool) {
         let first = (&raw const self.partitions[usize::from(id)]).cast::<u8>();
         if is_written {
-            near::fetch(first, KEYSPACE_AT + KEYSPACE_WRITTEN_BYTES);
+            self.fetch_front(id);
         } else {
             near::fetch_line(first);
             near::fetch_line(first.wrapping_add(KEYSPACE_AT));
         }
+    }
+
+    /// Asks for what a short write changes, and any other read looks at: how far the partition has come, and how large it is.
+    #[inline]
+    pub(super) fn fetch_front(&self, id: PartitionId) {
+        near::fetch(&raw const self.partitions[usize::from(id)], KEYSPACE_AT + KEYSPACE_WRITTEN_BYTES);
     }
 
     /// Asks for all of a partition: counting its memory looks everywhere.

@@ -3,7 +3,7 @@
 //! For: paying for the memory accesses of a row of commands once. A look-up waits for memory four or five times, each time
 //! for what the next address is read from. Here the steps are made for all commands of a row in turn, and each step only
 //! asks for what the next one needs (`near`), so that the waits pass while the others are looked at.
-//! Not here: which commands those are (`net::ahead`, `net::connection::round`), what they do (`dispatch::short`).
+//! Not here: which commands those are (`net::ahead`, `net::connection::round`), what they do (`dispatch::{short, split}`).
 //!
 //! Whoever holds a row waits for no lock: those that are taken are left out. So rows of two threads never wait for each
 //! other in a circle.
@@ -42,7 +42,7 @@ impl Store {
     pub fn warm(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) {
         wanted
             .iter()
-            .for_each(|&(id, _)| if are_written { self.fetch_whole(id) } else { self.fetch(id, false) });
+            .for_each(|&(id, _)| if are_written { self.fetch_whole(id) } else { self.fetch_front(id) });
         drop(self.hold(wanted, are_written));
     }
 }

@@ -146,9 +146,13 @@ impl Segment {
     }
 
     /// The bucket of the entry of `key`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(&self, hash: u64, key: &[u8]) -> Option<usize> {
-        self.index.find(hash, |reference| self.at(reference.offset()).is_of(key))
+        self.index.find(
+            hash,
+            #[inline(always)]
+            |reference| self.at(reference.offset()).is_of(key),
+        )
     }
 
     fn reference(&self, bucket: usize) -> Reference {
@@ -192,8 +196,8 @@ impl Segment {
     /// Asks for the entry that most likely has this hash; without one, for the place of a new one if that `is_written`.
     #[inline]
     pub(super) fn fetch_entry(&self, hash: u64, is_written: bool) {
-        match self.index.find(hash, |_| true) {
-            Some(place) => near::fetch(self.arena.at(self.reference(place).offset()), FETCHED_BYTES),
+        match self.index.likeliest(hash) {
+            Some(reference) => near::fetch(self.arena.at(reference.offset()), FETCHED_BYTES),
             None if is_written => near::fetch(self.arena.end(), FETCHED_BYTES),
             None => {}
         }
@@ -229,8 +233,7 @@ impl Segment {
         if !is_short || entry.is_expired(now_ms) {
             return Seen::Other;
         }
-        self.touch(place, seconds(now_ms));
-        match self.at(offset).value() {
+        match self.touch(place, seconds(now_ms)).value() {
             ValueRef::String(string) => Seen::String(string),
             _ => Seen::Other,
         }
@@ -238,9 +241,10 @@ impl Segment {
 
     /// Marks an access, and counts it as a use.
     #[inline]
-    pub(super) fn touch(&mut self, bucket: usize, access: u32) {
-        let offset = self.reference(bucket).offset();
-        entry::touch(self.arena.at_mut(offset), access);
+    pub(super) fn touch(&mut self, bucket: usize, access: u32) -> EntryRef<'_> {
+        let entry = self.arena.at_mut(self.reference(bucket).offset());
+        entry::touch(entry, access);
+        EntryRef::new(entry, &self.wide)
     }
 
     /// Marks an access that is no use.

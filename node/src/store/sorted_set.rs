@@ -7,6 +7,7 @@
 //! one takes the place of one that is removed. It follows from the changes alone, so it is the same on all copies.
 
 use super::collection::{Collection, Scan};
+use super::equal::are_equal;
 use super::gather::{Mover, Pieces};
 use super::item::Item;
 use super::member::Member;
@@ -210,7 +211,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn score(self, member: &[u8]) -> Option<Score> {
         match self.0 {
             FormRef::Packed(packed) => {
-                packed_upwards(packed, 0).find(|(found, _)| *found == member).map(|(_, score)| score)
+                packed_upwards(packed, 0).find(|(found, _)| are_equal(found, member)).map(|(_, score)| score)
             }
             FormRef::Table(table) => table.find(member).map(|(_, score)| score),
         }

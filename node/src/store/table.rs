@@ -150,8 +150,8 @@ impl Table {
     }
 
     /// Marks an access, and counts it as a use.
-    pub(super) fn touch(&mut self, slot: Slot, access: u32) {
-        self.segments[slot.segment].touch(slot.bucket, access);
+    pub(super) fn touch(&mut self, slot: Slot, access: u32) -> EntryRef<'_> {
+        self.segments[slot.segment].touch(slot.bucket, access)
     }
 
     /// Marks an access that is no use.

@@ -31,7 +31,11 @@ impl Surplus {
 
     /// What the next such command is taken to bring beyond what is known of it, under a limit; both are bytes.
     pub(super) fn expected(&self, id: CommandId, limit: u64) -> usize {
-        self.means[id as usize].load(Relaxed).min(limit / self.limit_part) as usize
+        match self.means[id as usize].load(Relaxed) {
+            // Every write comes here, and dividing takes long.
+            0 => 0,
+            mean => mean.min(limit / self.limit_part) as usize,
+        }
     }
 
     /// A command has brought so many bytes more than was known. Of two at once, one may not count.
