@@ -15,6 +15,7 @@ use korum_protocol::command::{CommandId, CommandSpec, lookup};
 use korum_protocol::limits::KEY_BYTES_MAX;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
+use korum_protocol::resp::reply::decimal;
 use korum_protocol::resp::{Args, Reply, ReplyWriter};
 use korum_protocol::rope::Rope;
 
@@ -29,7 +30,7 @@ use crate::command::subcommand;
 use crate::command::unit::request_with;
 use crate::env::random::random;
 use crate::node::Node;
-use crate::script::cache::{Kind, SCRIPT_BYTES_MAX, hex, parse_hex};
+use crate::script::cache::{Kind, SCRIPT_BYTES_MAX, hex_digits, parse_hex};
 use crate::script::{Digest, digest, vm};
 
 /// How long another node may take to say what it knows.
@@ -119,8 +120,8 @@ fn eval(
         }
     };
     let name = if matches!(id, CommandId::EvalRo | CommandId::EvalShaRo) { "EVAL-RO" } else { "EVAL" };
-    let (slot, digest) = (slot.to_string(), hex(&digest));
-    let head = [name.as_bytes(), slot.as_bytes(), digest.as_bytes(), source];
+    let (mut digits, digest) = ([0; 20], hex_digits(&digest));
+    let head = [name.as_bytes(), decimal(slot.into(), &mut digits), &digest, source];
     let request = request_with(&head, args.tail(2), &batch.means.source);
     submit_rope(batch, node, view, partition, request, caller);
     Ok(())
@@ -225,7 +226,7 @@ async fn load(node: &Arc<Node>, source: &[u8], caller: Caller, reply: &mut Reply
     node.scripts.keep(digest, source);
     // Who does not hear of it will ask.
     let _ = ask_others(node, &[b"LOAD", source], caller).await;
-    reply.bulk(hex(&digest).as_bytes());
+    reply.bulk(&hex_digits(&digest));
 }
 
 async fn exists(node: &Arc<Node>, args: &Args<'_>, caller: Caller, reply: &mut ReplyWriter<'_>) {

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ahash::RandomState;
 use bytes::Bytes;
 use korum_protocol::resp::Args;
 use sha1::{Digest as _, Sha1};
@@ -58,22 +59,27 @@ pub fn digest(source: &[u8]) -> Digest {
 /// A digest as 40 hexadecimal digits.
 #[must_use]
 pub fn hex(digest: &Digest) -> String {
-    let digit = |number: u8| char::from(b"0123456789abcdef"[usize::from(number)]);
-    digest.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+    hex_digits(digest).map(char::from).iter().collect()
+}
+
+/// The same as bytes.
+#[must_use]
+pub fn hex_digits(digest: &Digest) -> [u8; 40] {
+    let mut digits = [0; 40];
+    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(digest) {
+        *pair = [byte >> 4, byte & 15].map(|number| number + if number < 10 { b'0' } else { b'a' - 10 });
+    }
+    digits
 }
 
 /// The digest that 40 hexadecimal digits name, in any case.
 #[must_use]
 pub fn parse_hex(text: &[u8]) -> Option<Digest> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let mut digest = Digest::default();
-    if text.len() != 2 * digest.len() {
-        return None;
-    }
-    for (byte, pair) in digest.iter_mut().zip(text.chunks_exact(2)) {
-        *byte = (digit(pair[0])? << 4 | digit(pair[1])?) as u8;
-    }
-    Some(digest)
+    let text: &[u8; 40] = text.try_into().ok()?;
+    // Without a branch for each digit, which nobody could guess. Letters have bit 6, and count from 1.
+    let is_hex = text.iter().fold(true, |is_hex, byte| is_hex & byte.is_ascii_hexdigit());
+    let numbers = text.map(|byte| (byte & 15) + 9 * (byte >> 6));
+    is_hex.then(|| std::array::from_fn(|at| numbers[2 * at] << 4 | numbers[2 * at + 1]))
 }
 
 /// What a node knows of scripts. Shared by all threads; the lock is held for a lookup.
@@ -122,7 +128,7 @@ pub struct RunningFunction {
 }
 
 struct Kept {
-    sources: HashMap<Digest, Bytes>,
+    sources: HashMap<Digest, Bytes, RandomState>,
     /// In the order in which they came.
     order: VecDeque<Digest>,
     bytes: usize,
@@ -132,7 +138,7 @@ struct Kept {
 
 impl Kept {
     fn within(room_bytes: usize) -> Self {
-        Self { sources: HashMap::new(), order: VecDeque::new(), bytes: 0, room_bytes }
+        Self { sources: HashMap::default(), order: VecDeque::new(), bytes: 0, room_bytes }
     }
 
     /// Forgets the oldest for which there is no room, but never the last.
@@ -314,6 +320,10 @@ mod tests {
     fn scripts_are_found_by_their_digests_in_any_case() {
         let scripts = Scripts::default();
         let one = digest(b"return 1");
+        for byte in 0..=u8::MAX {
+            let digit = char::from(byte).to_digit(16);
+            assert_eq!(parse_hex(&[byte; 40]), digit.map(|digit| [digit as u8 * 17; 20]));
+        }
         assert_eq!(hex(&one), "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
         assert_eq!(parse_hex(b"E0E1F9FABFC9D4800C877A703B823AC0578FF8DB"), Some(one));
         assert_eq!((parse_hex(b"e0"), parse_hex(&[b'x'; 40])), (None, None));

@@ -20,6 +20,7 @@ use korum_protocol::rope::{HELD_BYTES_MIN, Mark};
 use mlua::{Lua, MultiValue, Table, Value};
 
 use super::format::general;
+use super::vm::make;
 
 /// Bytes of the reply of a script.
 const REPLY_BYTES_MAX: usize = 128 << 20;
@@ -105,6 +106,19 @@ pub fn to_lua(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
             table.raw_set("string", lua.create_string(bytes)?)?;
             field("verbatim_string", Value::Table(table))
         }
+    }
+}
+
+/// The same for an encoded reply that is a number or a bulk string, as most are, without decoding it first; else `None`.
+pub fn scalar_to_lua(lua: &Lua, reply: &[u8]) -> Option<mlua::Result<Value>> {
+    match reply.strip_suffix(b"\r\n")?.split_first()? {
+        (b':', digits) => Some(Ok(Value::Number(integer(digits)? as f64))),
+        (b'$', b"-1") => Some(Ok(Value::Boolean(false))),
+        (b'$', rest) => {
+            let start = rest.iter().position(|&byte| byte == b'\n')? + 1;
+            Some(make(lua, reply.len(), || lua.create_string(&rest[start..]).map(Value::String)))
+        }
+        _ => None,
     }
 }
 

@@ -18,9 +18,10 @@ use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ProtocolVersion, Reply, ReplyDecoder, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
+use smallvec::SmallVec;
 
 use self::room::Due;
-use super::convert::{bytes_in_lua, bytes_of, to_lua};
+use super::convert::{bytes_in_lua, bytes_of, scalar_to_lua, to_lua};
 use super::format::general;
 use super::invoke::Host;
 use super::vm::make;
@@ -55,10 +56,12 @@ const TOO_MUCH_PUBLISHED: &str = "ERR the script publishes too much at once";
 const CALL: Duration = Duration::from_micros(1);
 const BYTE: Duration = Duration::from_nanos(2);
 
+type Ranges = SmallVec<[Range<usize>; 8]>;
+
 /// The arguments of a command, as one buffer of so many `bytes`, and where each stands in it.
-fn arguments(words: &MultiValue, bytes: usize) -> Result<(Vec<u8>, Vec<Range<usize>>), &'static str> {
+fn arguments(words: &MultiValue, bytes: usize) -> Result<(Vec<u8>, Ranges), &'static str> {
     let mut buffer = Vec::with_capacity(bytes);
-    let mut ranges = Vec::with_capacity(words.len());
+    let mut ranges = Ranges::with_capacity(words.len());
     for word in words {
         let start = buffer.len();
         match word {
@@ -166,6 +169,9 @@ impl Host for Commands<'_, '_> {
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
         let due = if self.call.effects.count() > effects { Due::Owed } else { Due::Refusable };
         self.ask(lua, size, bytes_in_lua(&out), due)?;
+        if let Some(value) = scalar_to_lua(lua, &out) {
+            return value.map(Ok);
+        }
         Ok(match ReplyDecoder::new().decode(&mut out) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
             Ok(Some(reply)) => Ok(make(lua, size, || to_lua(lua, &reply, is_resp3))?),

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ahash::RandomState;
 use bytes::Bytes;
 use korum_protocol::resp::Args;
 use mlua::chunk::ChunkMode;
@@ -95,7 +96,7 @@ struct Vm {
     lua: Lua,
     /// Runs a function: whether it came to its end, and what it gave.
     run: Function,
-    compiled: HashMap<Digest, Function>,
+    compiled: HashMap<Digest, Function, RandomState>,
     compiled_bytes: usize,
     /// The least that it has held after a script since its garbage was last collected, bytes.
     live_bytes: usize,
@@ -247,7 +248,15 @@ impl Vm {
             call: room.raw_get("call")?,
             compiled: HashMap::new(),
         };
-        Ok(Self { lua, run, compiled: HashMap::new(), compiled_bytes: 0, live_bytes: 0, functions, watch })
+        Ok(Self {
+            lua,
+            run,
+            compiled: HashMap::default(),
+            compiled_bytes: 0,
+            live_bytes: 0,
+            functions,
+            watch,
+        })
     }
 
     /// Collects garbage if there is much for a node with a memory limit: Lua would leave it until the next script has made
@@ -375,14 +384,13 @@ impl Vm {
             Ok((true, value)) if !self.watch.is_stopped() => {
                 let mut goes_on = || self.watch.look(&self.lua).is_ok();
                 // If it is stopped meanwhile, its caller tells why.
-                convert::reply(
-                    &value,
-                    self.watch.is_resp3(),
-                    call.allowance.longest(),
-                    &mut goes_on,
-                    &mut call.reply,
-                );
-                Ok(())
+                let (is_resp3, longest) = (self.watch.is_resp3(), call.allowance.longest());
+                let write = || {
+                    convert::reply(&value, is_resp3, longest, &mut goes_on, &mut call.reply);
+                    Ok(())
+                };
+                // It makes nothing but the names of the fields that it looks for.
+                make(&self.lua, 0, write).map_err(|error| format!("ERR {}", raise::read(&error).0))
             }
             Ok((_, problem)) => Err(match problem_text(&problem) {
                 (text, Some(line)) => format!("{text} script: {}, on {chunk}:{line}.", name()),
