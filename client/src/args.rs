@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use korum_protocol::resp::decode::encode_header;
 use korum_protocol::resp::reply::decimal;
+use korum_protocol::resp::reply::encode_header;
 use smallvec::SmallVec;
 
 /// Room before the first argument for the header, which is known last: `*`, a number, `\r\n`.

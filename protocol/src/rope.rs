@@ -59,9 +59,10 @@ impl Held {
         self.total - mark.held
     }
 
+    #[inline]
     pub(crate) fn truncate(&mut self, count: usize) {
-        for (_, string) in self.strings.drain(count.min(self.strings.len())..) {
-            self.total -= string.len();
+        while self.strings.len() > count {
+            self.total -= self.strings.pop().map_or(0, |(_, string)| string.len());
         }
     }
 }

@@ -62,6 +62,34 @@ fn every_reply_comes_in_its_order() {
 }
 
 #[test]
+fn an_mget_tells_what_each_key_holds_wherever_that_is_and_counts_once() {
+    let cluster = Cluster::start(3);
+    let (mut client, long) = (cluster.client(0), "v".repeat(2000));
+    let (mut commands, mut mget, mut values) = (Vec::new(), words("MGET"), Vec::new());
+    for number in 0..600 {
+        // Some share a partition.
+        let key = format!("{{{}}}{number}", number / 2);
+        let (write, value) = match number % 23 {
+            3 => (format!("RPUSH {key} item"), Reply::Null),
+            7 => (format!("SET {key} {long}"), long.as_str().into()),
+            11 => (format!("DEL {key}"), Reply::Null),
+            13 => (format!("INCR {key}"), "1".into()),
+            17 => (format!("APPEND {key} raw"), "raw".into()),
+            _ => (format!("SET {key} {key} EX 1000"), key.as_str().into()),
+        };
+        commands.push(words(&write));
+        mget.push(key.into_bytes());
+        values.push(value);
+    }
+    commands.push(mget.clone());
+    assert_eq!(client.pipeline(&commands).expect("replies")[600].items(), values);
+    let elsewhere = client.pipeline(&[words("SELECT 1"), mget]).expect("replies");
+    assert_eq!(elsewhere[1].items(), vec![Reply::Null; 600]);
+    let counted = client.call("INFO commandstats").expect("INFO").text();
+    assert!(counted.contains("cmdstat_mget:calls=2,") && !counted.contains("cmdstat_get:"), "{counted}");
+}
+
+#[test]
 fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
     let _alone = alone();
     let mut cluster = Cluster::start(3);

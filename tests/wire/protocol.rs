@@ -123,7 +123,8 @@ fn a_row_of_reads_and_writes_is_answered_as_each_alone() {
     for at in 0..200 {
         let (key, value) = (keys[at % 6], values[at * 7 % 9]);
         let is_read = at % 5 < 2 || at < 20;
-        row.push(if is_read { request(&[b"get", key]) } else { request(&[b"SET", key, value]) });
+        let read: &[u8] = if at % 7 < 2 { b"mget" } else { b"get" };
+        row.push(if is_read { request(&[read, key]) } else { request(&[b"SET", key, value]) });
         if at % 31 == 0 {
             row.push(request(&[b"DEL", key]));
         }

@@ -13,7 +13,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, resolve};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::resp::Args;
-use korum_protocol::resp::decode::{encode_header, encode_request};
+use korum_protocol::resp::decode::encode_request;
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
 use super::{LENGTHY_BYTES, LENGTHY_ITEMS, Names};

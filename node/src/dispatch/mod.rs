@@ -9,7 +9,7 @@
 //!    and so has a long write that needs `room`.
 //! 6. `assemble`: the replies, in request order; `count`: what was run, for the statistics.
 //!
-//! `GET` and `SET` of short strings run in rows (`short`); the `GET`s of many clients at once in a `glance`.
+//! `GET`, `MGET` and `SET` of short strings run in rows (`short`); the `GET`s of many clients at once in a `glance`.
 //! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`,
 //! `SHUTDOWN` by `stop`, those that wait for something to come by `blocking`); those that speak for the whole cluster
 //! on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases`, `KEYS` by `keys`, which keys stand

@@ -5,13 +5,13 @@
 
 use korum_protocol::command::{CommandSpec, Flags, Group};
 
-/// Is it about the key at argument 1 alone, and neither waits nor runs others nor talks to anybody?
+/// With so many arguments, is it about the key at argument 1 alone, and neither waits nor runs others nor talks to anybody?
 #[must_use]
 #[inline]
-pub fn is_plain(spec: &CommandSpec) -> bool {
+pub fn is_plain(spec: &CommandSpec, arguments: usize) -> bool {
     const OTHERS: Flags = Flags::BLOCKING.union(Flags::MOVABLEKEYS).union(Flags::PUBSUB).union(Flags::ADMIN);
     spec.first_key == 1
-        && spec.last_key == 1
+        && (spec.last_key == 1 || arguments == 2)
         && !spec.flags.intersects(OTHERS)
         && matches!(
             spec.group,
@@ -23,6 +23,8 @@ pub fn is_plain(spec: &CommandSpec) -> bool {
                 | Group::Bitmap
                 | Group::HyperLogLog
                 | Group::Geo
+                | Group::Stream
+                | Group::Generic
         )
 }
 
@@ -36,12 +38,18 @@ mod tests {
 
     #[test]
     fn nothing_plain_is_asked_to_wait_to_run_alone_or_elsewhere() {
-        let plain: Vec<_> = table::all().filter(|spec| is_plain(spec)).collect();
-        let names: Vec<_> = plain.iter().map(|spec| spec.full_name).collect();
+        let with = |count| table::all().filter(move |spec| is_plain(spec, count));
+        let plain: Vec<_> = with(8).chain(with(2).filter(|spec| spec.accepts(2))).collect();
+        let names: Vec<_> = with(3).map(|spec| spec.full_name).collect();
+        for name in ["del", "exists", "expire", "ttl", "xadd"] {
+            assert!(plain.iter().any(|spec| spec.full_name == name), "{name}");
+        }
         for name in ["get", "set", "incr", "hset", "lpush", "sadd", "zadd", "setbit", "pfadd", "geoadd"] {
             assert!(names.contains(&name), "{name}");
         }
-        for name in ["mget", "blpop", "bzpopmin", "publish", "eval", "xread", "watch", "ping", "lmove"] {
+        for name in
+            ["del", "sort", "mget", "blpop", "bzpopmin", "publish", "eval", "xread", "watch", "ping", "lmove"]
+        {
             assert!(!names.contains(&name), "{name}");
         }
         let words = vec![0..1; 8];

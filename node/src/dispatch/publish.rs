@@ -17,7 +17,7 @@ use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::decode::encode_header;
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 

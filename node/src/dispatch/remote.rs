@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use korum_protocol::command::Flags;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
-use korum_protocol::resp::decode::encode_header;
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use smallvec::SmallVec;
 

@@ -1,4 +1,4 @@
-//! Rows of `GET` and `SET`, also with a time to live, of short strings: what caches are asked most.
+//! Rows of `GET`, `MGET` and `SET`, also with a time to live, of short strings: what caches are asked most.
 //!
 //! For: running them with no step that only other commands need. The partitions of a row are held together
 //! (`store::row`), and a command runs at once if nothing but the string itself has to be looked at or changed. The first
@@ -40,7 +40,7 @@ use crate::store::{HashPosition, Keyspace, StringRef, ValueRef, near};
 pub type Requests<'a> = SmallVec<[(Range<usize>, Short<'a>); AT_ONCE]>;
 
 /// Where their keys stand.
-type Places = SmallVec<[(PartitionId, HashPosition); AT_ONCE]>;
+pub(super) type Places = SmallVec<[(PartitionId, HashPosition); AT_ONCE]>;
 
 /// Where those keys stand that this node serves.
 pub fn places_here(
@@ -56,12 +56,18 @@ pub fn places_here(
 fn find(request: &Short<'_>, node: &Node, view: &View) -> Result<(PartitionId, HashPosition), PartitionId> {
     let (store, id) = (node.store(), view.partition_of_slot(slot_of(request.key)));
     if !store.is_served(id) {
-        near::fetch(&view.row(id).primary, size_of::<Option<NodeId>>());
+        fetch_route(view, id);
         return Err(id);
     }
     // It comes while the next keys are hashed.
     store.fetch(id, request.value.is_some());
     Ok((id, store.position(request.key)))
+}
+
+/// Asks for who serves a partition: the map is too large to stay in a processor's caches.
+#[inline]
+pub fn fetch_route(view: &View, id: PartitionId) {
+    near::fetch(&view.row(id).primary, size_of::<Option<NodeId>>());
 }
 
 impl Batch {
@@ -118,24 +124,23 @@ impl Batch {
             let place = Place { key: request.key, position };
             let Some(partition) = row.partition(count) else { break };
             self.open(range.clone(), caller);
+            if request.command == CommandId::MGet {
+                self.reply(caller.version).array(1);
+            }
             let is_done = match request.value {
-                None => self.get(partition, id, place, caller),
+                None => self.get(node, partition, id, place, caller),
                 Some(value) => self.set(node, partition, id, place, value, request),
             };
             if !is_done {
-                self.commands.pop();
+                let undone = self.commands.pop().expect("it was just opened");
+                self.out.truncate(undone.start);
                 break;
             }
             count += 1;
-            if self.sampler.is_due(&mut self.means.random) {
-                node.stats.of(worker_number()).note_key(request.key, 0, node.clock().now());
-            }
+            self.called(request.command, None);
         }
         drop(row);
         self.short += count;
-        if count > 0 {
-            (self.executed_by, self.is_confirmed) = (self.run, false);
-        }
         if self.effects.has_garbage() {
             node.discard(self.effects.take_garbage());
         }
@@ -154,9 +159,16 @@ impl Batch {
         self.short == self.commands.len()
     }
 
-    /// `GET key`, for the command opened last; false, with nothing done, if there is more to it.
-    #[inline]
-    fn get(&mut self, partition: &mut Held<'_>, id: PartitionId, place: Place<'_>, caller: Caller) -> bool {
+    /// Answers the value of a key, for the command opened last; false, with nothing done, if there is more to it.
+    #[inline(always)]
+    pub(super) fn get(
+        &mut self,
+        node: &Node,
+        partition: &mut Held<'_>,
+        id: PartitionId,
+        place: Place<'_>,
+        caller: Caller,
+    ) -> bool {
         let partition = &mut **partition;
         let Some(primary) = admitting_reads(&partition.role, &partition.keyspace, place) else {
             return false;
@@ -177,7 +189,7 @@ impl Batch {
         }
         let sequence = witness::seen(|| partition.history.sequence());
         let position = Position { era: primary.era, sequence };
-        self.note(CommandId::Get, id, position, false);
+        self.note(node, place.key, id, position, false);
         true
     }
 
@@ -224,15 +236,18 @@ impl Batch {
             held.count();
         }
         self.out.extend_from_slice(b"+OK\r\n");
-        self.note(request.command, id, position, true);
+        self.note(node, place.key, id, position, true);
         true
     }
 
-    /// The command opened last has run.
-    #[inline]
-    fn note(&mut self, command: CommandId, partition: PartitionId, position: Position, is_write: bool) {
-        self.called(command, None);
+    /// The command opened last has run on a key.
+    #[inline(always)]
+    fn note(&mut self, node: &Node, key: &[u8], partition: PartitionId, position: Position, is_write: bool) {
         self.operations.push(Operation { command: self.commands.len() - 1, partition, position, is_write });
+        (self.executed_by, self.is_confirmed) = (self.run, false);
+        if self.sampler.is_due(&mut self.means.random) {
+            node.stats.of(worker_number()).note_key(key, 0, node.clock().now());
+        }
     }
 }
 

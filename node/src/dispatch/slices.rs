@@ -8,7 +8,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::decode::encode_header;
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
 

@@ -6,6 +6,7 @@
 //! Not here: what the parts answer together (`assemble`).
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
@@ -23,8 +24,13 @@ use super::caller::Caller;
 use super::parts::{Combine, Into, Task, TaskRequest, TaskState};
 use super::room::longest_answer;
 use super::route::NOT_SERVED;
+use super::short::{Places, fetch_route};
 use crate::node::Node;
+use crate::store::keyspace::Place;
 use crate::store::row::AT_ONCE;
+
+/// What a key takes that is read in a row, with its share of the parsing.
+const READ: Duration = Duration::from_nanos(400);
 
 /// Splits the opened command, whose keys are in different slots.
 pub(super) fn split(
@@ -35,77 +41,172 @@ pub(super) fn split(
     args: &Args<'_>,
     caller: Caller,
 ) {
-    let is_mset = spec.id == CommandId::MSet;
-    let width = if is_mset { 2 } else { 1 };
-    let is_mget = spec.id == CommandId::MGet;
-    if is_mset && args.len().is_multiple_of(2) {
+    let (is_mget, width) = (spec.id == CommandId::MGet, if spec.id == CommandId::MSet { 2 } else { 1 });
+    if !(args.len() - 1).is_multiple_of(width) {
         batch.reply(caller.version).error("ERR wrong number of arguments for 'mset' command");
         return;
     }
-    let keys = (1..args.len()).step_by(width);
-    let partitions: SmallVec<[PartitionId; AT_ONCE]> =
-        keys.clone().map(|at| view.partition_of_slot(slot_of(&args[at]))).collect();
-    if partitions.iter().any(|id| view.row(*id).primary.is_none()) {
+    let key = |at| {
+        let partition = view.partition_of_slot(slot_of(&args[at]));
+        fetch_route(view, partition);
+        Key { at, partition }
+    };
+    let keys: SmallVec<[Key; AT_ONCE]> = (1..args.len()).step_by(width).map(key).collect();
+    if keys.iter().any(|key| view.row(key.partition).primary.is_none()) {
         batch.reply(caller.version).error(NOT_SERVED);
         return;
     }
+    let whole = Whole { node, view, spec, args, caller, width };
     if is_mget {
-        batch.reply(caller.version).array(args.len() - 1);
-    }
-    let (mut sum, start, longest) = (0, batch.last().start, longest_answer(node));
-    for (number, (first, &partition)) in keys.zip(&partitions).enumerate() {
-        if number.is_multiple_of(AT_ONCE) {
-            let next = partitions[number..].iter().zip((first..).step_by(width)).take(AT_ONCE);
-            let here = next.filter(|(id, _)| node.store().is_served(**id));
-            let wanted: SmallVec<[_; AT_ONCE]> =
-                here.map(|(id, at)| (*id, node.store().position(&args[at]))).collect();
-            node.store().warm(&wanted, spec.flags.contains(Flags::WRITE));
-        }
-        let ranges = [0, first, first + width - 1].map(|at| args.ranges()[at].clone());
-        let part = args.pick(&ranges[..=width]);
-        let is_here = view.row(partition).primary == Some(node.id());
-        batch.scratch.clear();
-        if is_here && is_mget && batch.out.copied_since(start).len() >= COPIED_BYTES_MAX {
-            batch.block(partition);
-            batch.is_resting = true;
-        }
-        if is_here && batch.execute(node, partition, spec, &part, caller, Into::Scratch) {
-            if is_mget {
-                let (from, until) = (element(&batch.scratch), batch.scratch.mark());
-                batch.out.append_part(&batch.scratch, from, until);
-                if batch.out.len_since(start) > longest {
-                    return batch.refuse_as_too_large(batch.commands.len() - 1);
-                }
-            } else if batch.scratch.copied().starts_with(b"-") {
-                // As of a part that ran elsewhere: it is the command's answer.
-                batch.postpone(spec, partition, TaskRequest::Whole, false);
-                batch.answer_last();
-            } else {
-                sum += integer(batch.scratch.copied()).unwrap_or(0);
-            }
-        } else {
-            let request = match part.get(width) {
-                Some(value) if is_mset && batch.means.source.position(value).is_some() => {
-                    let start = batch.last().request.start;
-                    let in_input = |range: &Range<usize>| start + range.start..start + range.end;
-                    TaskRequest::Words(ranges[..=width].iter().map(in_input).collect())
-                }
-                _ => {
-                    let words: SmallVec<[&[u8]; 3]> = part.iter().collect();
-                    let mut request = BytesMut::new();
-                    encode_request(&words, &mut request);
-                    TaskRequest::Part(request.freeze())
-                }
-            };
-            batch.postpone(spec, partition, request, is_mget);
-        }
+        whole.read(batch, &keys);
+    } else {
+        whole.sum_up(batch, &keys);
     }
     batch.scratch.clear();
-    batch.last().combine = match spec.id {
-        CommandId::MGet => Combine::InPlace,
-        CommandId::MSet => Combine::AllOk,
-        _ => Combine::Sum(sum),
-    };
+}
+
+/// The command that is split.
+struct Whole<'a> {
+    node: &'a Node,
+    view: &'a View,
+    spec: &'static CommandSpec,
+    args: &'a Args<'a>,
+    caller: Caller,
+    /// Arguments that each key has, itself included.
+    width: usize,
+}
+
+/// One of its keys.
+#[derive(Clone, Copy)]
+struct Key {
+    /// Among the arguments.
+    at: usize,
+    partition: PartitionId,
+}
+
+impl Whole<'_> {
+    /// Runs an `MGET`.
+    fn read(&self, batch: &mut Batch, keys: &[Key]) {
+        batch.reply(self.caller.version).array(keys.len());
+        let (start, longest) = (batch.last().start, longest_answer(self.node));
+        let has_copied_much = |batch: &Batch| batch.out.copied_since(start).len() >= COPIED_BYTES_MAX;
+        for keys in keys.chunks(AT_ONCE) {
+            let done = if has_copied_much(batch) { 0 } else { self.read_row(batch, keys) };
+            let mut rest = keys[done..].iter();
+            while batch.out.len_since(start) <= longest
+                && let Some(&key) = rest.next()
+            {
+                if self.is_here(key) && has_copied_much(batch) {
+                    batch.block(key.partition);
+                    batch.is_resting = true;
+                }
+                if self.run(batch, key) {
+                    let (from, until) = (element(&batch.scratch), batch.scratch.mark());
+                    batch.out.append_part(&batch.scratch, from, until);
+                }
+            }
+            if batch.out.len_since(start) > longest {
+                return batch.refuse_as_too_large(batch.commands.len() - 1);
+            }
+        }
+    }
+
+    /// Reads keys as a row of `GET`s would (`short`), up to the first of which that is not possible; how many those are.
+    fn read_row(&self, batch: &mut Batch, keys: &[Key]) -> usize {
+        let places = self.places_here(keys);
+        let mut row = self.node.store().hold(&places, false);
+        if self.caller.database != 0 || !batch.takes_short_rows(self.caller) || batch.is_given_up() {
+            return 0;
+        }
+        let mut count = 0;
+        for (done, &key) in keys.iter().enumerate() {
+            if !self.is_here(key) {
+                self.postpone(batch, key);
+                continue;
+            }
+            let place = Place { key: &self.args[key.at], position: places[count].1 };
+            let held = row.partition(count);
+            if !held.is_some_and(|held| batch.get(self.node, held, key.partition, place, self.caller)) {
+                return done;
+            }
+            count += 1;
+            batch.effort += READ;
+        }
+        keys.len()
+    }
+
+    /// Runs any other, whose parts answer numbers or `OK`.
+    fn sum_up(&self, batch: &mut Batch, keys: &[Key]) {
+        let mut sum = 0;
+        for keys in keys.chunks(AT_ONCE) {
+            self.node.store().warm(&self.places_here(keys), self.spec.flags.contains(Flags::WRITE));
+            for &key in keys {
+                if !self.run(batch, key) {
+                    continue;
+                }
+                if batch.scratch.copied().starts_with(b"-") {
+                    // As of a part that ran elsewhere: it is the command's answer.
+                    batch.postpone(self.spec, key.partition, TaskRequest::Whole, false);
+                    batch.answer_last();
+                } else {
+                    sum += integer(batch.scratch.copied()).unwrap_or(0);
+                }
+            }
+        }
+        batch.last().combine =
+            if self.spec.id == CommandId::MSet { Combine::AllOk } else { Combine::Sum(sum) };
+    }
+
+    /// Runs the part of a key, whose reply is in the batch's scratch then; false if it is left as a task.
+    fn run(&self, batch: &mut Batch, key: Key) -> bool {
+        let ranges = self.ranges(key);
+        let part = self.args.pick(&ranges[..=self.width]);
+        batch.scratch.clear();
+        let has_run = self.is_here(key)
+            && batch.execute(self.node, key.partition, self.spec, &part, self.caller, Into::Scratch);
+        if !has_run {
+            self.postpone(batch, key);
+        }
+        has_run
+    }
+
+    fn postpone(&self, batch: &mut Batch, key: Key) {
+        let ranges = &self.ranges(key)[..=self.width];
+        let part = self.args.pick(ranges);
+        let request = match part.get(2) {
+            Some(value) if batch.means.source.position(value).is_some() => {
+                let start = batch.last().request.start;
+                let in_input = |range: &Range<usize>| start + range.start..start + range.end;
+                TaskRequest::Words(ranges.iter().map(in_input).collect())
+            }
+            _ => {
+                let words: SmallVec<[&[u8]; 3]> = part.iter().collect();
+                let mut request = BytesMut::new();
+                encode_request(&words, &mut request);
+                TaskRequest::Part(request.freeze())
+            }
+        };
+        batch.postpone(self.spec, key.partition, request, self.spec.id == CommandId::MGet);
+    }
+
+    /// Where the command's name, a key and its last argument stand.
+    fn ranges(&self, key: Key) -> [Range<usize>; 3] {
+        [0, key.at, key.at + self.width - 1].map(|at| self.args.ranges()[at].clone())
+    }
+
+    fn is_here(&self, key: Key) -> bool {
+        self.view.row(key.partition).primary == Some(self.node.id())
+    }
+
+    /// Where those keys stand that this node serves; their partitions are asked for.
+    fn places_here(&self, keys: &[Key]) -> Places {
+        let store = self.node.store();
+        let place = |key: &Key| {
+            store.fetch(key.partition, false);
+            (key.partition, store.position(&self.args[key.at]))
+        };
+        keys.iter().filter(|key| self.is_here(**key)).map(place).collect()
+    }
 }
 
 impl Batch {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
 use korum_protocol::id::NodeId;
 use korum_protocol::resp::Args;
-use korum_protocol::resp::decode::encode_header;
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::rope::Rope;
 
 use super::caller::{Caller, Spared};

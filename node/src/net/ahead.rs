@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use korum_protocol::command::{CommandSpec, Flags, resolve};
+use korum_protocol::command::{CommandId, CommandSpec, Flags, resolve};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::request::{Parsed, RequestParser};
@@ -16,7 +16,7 @@ use korum_protocol::resp::{Args, RequestError, Short};
 use smallvec::SmallVec;
 
 use crate::dispatch::plain::is_plain;
-use crate::dispatch::short::Requests;
+use crate::dispatch::short::{Requests, fetch_route};
 use crate::node::Node;
 use crate::store::HashPosition;
 use crate::store::row::AT_ONCE;
@@ -73,6 +73,8 @@ struct Head {
     consumed: usize,
     /// Its arguments, in `words`; `None`: the parser has them.
     words: Option<Range<usize>>,
+    /// Of those together.
+    bytes: usize,
     spec: Option<&'static CommandSpec>,
     slot: Option<u16>,
 }
@@ -113,8 +115,8 @@ impl Ahead {
                 first..self.words.len()
             });
             let spec = resolve(&args).ok();
-            let slot = spec.filter(|spec| is_short && is_plain(spec)).map(|_| slot_of(&args[1]));
-            self.heads.push(Head { start, consumed, words, spec, slot });
+            let slot = spec.filter(|spec| is_short && is_plain(spec, args.len())).map(|_| slot_of(&args[1]));
+            self.heads.push(Head { start, consumed, words, bytes: args.bytes(), spec, slot });
             start += consumed;
             if !is_short {
                 return;
@@ -127,7 +129,8 @@ impl Ahead {
         self.at == 0 && !self.heads.is_empty()
     }
 
-    /// Where the first keys of the requests stand that this node serves, most likely. `input` is what was parsed.
+    /// Where the first keys of the requests stand that this node serves, most likely; their routes are asked for meanwhile.
+    /// `input` is what was parsed.
     pub(super) fn keys(
         &self,
         input: &[u8],
@@ -135,14 +138,11 @@ impl Ahead {
         node: &Node,
     ) -> impl Iterator<Item = (PartitionId, HashPosition)> {
         self.heads.iter().filter_map(move |head| {
-            let key = head.words.clone().and_then(|words| self.words[words].get(1))?;
+            let key = self.words[head.words.clone()?].get(likely_key(head.spec?)?)?;
             let key = &input[head.start + key.start..head.start + key.end];
-            let is_key = head.spec.is_some_and(|spec| {
-                spec.first_key == 1 && spec.flags.intersects(Flags::READONLY.union(Flags::WRITE))
-            });
-            let partition = || view.partition_of_slot(head.slot.unwrap_or_else(|| slot_of(key)));
-            let place = is_key.then(|| (partition(), node.store().position(key)));
-            place.filter(|(partition, _)| node.store().is_served(*partition))
+            let partition = view.partition_of_slot(head.slot.unwrap_or_else(|| slot_of(key)));
+            fetch_route(view, partition);
+            node.store().is_served(partition).then(|| (partition, node.store().position(key)))
         })
     }
 
@@ -174,9 +174,11 @@ impl Ahead {
 
     /// The arguments of the request that was taken last, which stands in `request`.
     pub(super) fn args<'a>(&'a self, parser: &'a RequestParser, request: &'a [u8]) -> Args<'a> {
-        match self.at.checked_sub(1).and_then(|last| self.heads[last].words.clone()) {
-            Some(words) => Args::new(request, &self.words[words]),
-            None => parser.args(request),
+        match self.heads[..self.at].last() {
+            Some(Head { words: Some(words), bytes, .. }) => {
+                Args::new(request, &self.words[words.clone()]).of_bytes(*bytes)
+            }
+            _ => parser.args(request),
         }
     }
 
@@ -192,6 +194,15 @@ impl Ahead {
         self.heads.clear();
         self.words.clear();
         (self.at, self.end) = (0, None);
+    }
+}
+
+/// The argument at which the first key of such a command most likely stands.
+fn likely_key(spec: &CommandSpec) -> Option<usize> {
+    use CommandId::*;
+    match spec.id {
+        Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => Some(3),
+        _ => (spec.first_key == 1 && spec.flags.intersects(Flags::READONLY.union(Flags::WRITE))).then_some(1),
     }
 }
 

@@ -24,7 +24,7 @@ impl Measure {
     /// A command begins.
     #[inline]
     pub fn begin(node: &Node, spec: &CommandSpec, args: &Args<'_>) -> Self {
-        Self::begin_any(node, spec.flags.contains(Flags::FAST) || sets_little(spec, args))
+        Self::begin_any(node, spec.flags.contains(Flags::FAST) || writes_little(spec, args))
     }
 
     /// A command begins of which only this is known.
@@ -84,10 +84,12 @@ fn note(
     }
 }
 
-/// Redis calls only those fast that set on a condition; with a short value all of them are.
+/// Redis calls only those fast that set on a condition; with a short value all of them are. So is `DEL` of one key,
+/// which is `UNLINK` here.
 #[inline]
-fn sets_little(spec: &CommandSpec, args: &Args<'_>) -> bool {
-    matches!(spec.id, CommandId::Set | CommandId::SetEx | CommandId::PSetEx) && args.bytes() < HELD_BYTES_MIN
+fn writes_little(spec: &CommandSpec, args: &Args<'_>) -> bool {
+    let sets = matches!(spec.id, CommandId::Set | CommandId::SetEx | CommandId::PSetEx);
+    (sets || spec.id == CommandId::Del && args.len() == 2) && args.bytes() < HELD_BYTES_MIN
 }
 
 #[cold]

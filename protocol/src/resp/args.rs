@@ -23,7 +23,8 @@ impl<'a> Args<'a> {
     }
 
     /// The same, of which it is known that they have so many bytes.
-    pub(super) fn of_bytes(self, bytes: usize) -> Self {
+    #[must_use]
+    pub fn of_bytes(self, bytes: usize) -> Self {
         Self { bytes: NonZeroUsize::new(bytes), ..self }
     }
 

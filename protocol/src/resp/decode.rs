@@ -13,7 +13,7 @@ use redis_protocol::error::RedisProtocolError;
 use redis_protocol::{resp2, resp3};
 
 use super::guard::Guard;
-use super::reply::decimal;
+use super::reply::encode_header;
 
 /// One decoded reply of either protocol version.
 #[derive(Clone, Debug, PartialEq)]
@@ -249,12 +249,4 @@ pub fn encode_request(args: &[impl AsRef<[u8]>], out: &mut BytesMut) {
         out.put_slice(arg.as_ref());
         out.put_slice(b"\r\n");
     }
-}
-
-/// Appends the header of an array (`*`) or a bulk string (`$`).
-pub fn encode_header(kind: u8, number: usize, out: &mut BytesMut) {
-    let mut digits = [0u8; 20];
-    out.put_u8(kind);
-    out.put_slice(decimal(number as i64, &mut digits));
-    out.put_slice(b"\r\n");
 }

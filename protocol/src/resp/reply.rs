@@ -97,8 +97,10 @@ impl<'a> ReplyWriter<'a> {
     }
 
     fn header(&mut self, kind: u8, number: i64) {
-        let mut line = [0; HEADER_BYTES_MAX];
-        self.out.put_slice(header(kind, number, &mut line));
+        match usize::try_from(number) {
+            Ok(number) => encode_header(kind, number, self.out),
+            Err(_) => put_any_header(kind, number, self.out),
+        }
     }
 
     fn line(&mut self, kind: u8, text: &[u8]) {
@@ -138,14 +140,7 @@ impl<'a> ReplyWriter<'a> {
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.out.reserve(HEADER_BYTES_MAX + bytes.len() + 2);
-        // Headers of a known length are written without a call.
-        let digit = |unit: usize| b'0' + (bytes.len() / unit % 10) as u8;
-        match bytes.len() {
-            0..10 => self.out.extend_from_slice(&[b'$', digit(1), b'\r', b'\n']),
-            10..100 => self.out.extend_from_slice(&[b'$', digit(10), digit(1), b'\r', b'\n']),
-            100..1000 => self.out.extend_from_slice(&[b'$', digit(100), digit(10), digit(1), b'\r', b'\n']),
-            length => self.header(b'$', length as i64),
-        }
+        encode_header(b'$', bytes.len(), self.out);
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
     }
@@ -264,14 +259,26 @@ impl<'a> ReplyWriter<'a> {
 /// The kind, a number of 20 characters, and the end of the line.
 const HEADER_BYTES_MAX: usize = 23;
 
-/// `$12\r\n` and its like, written into the end of `line`.
-#[inline]
-fn header(kind: u8, number: i64, line: &mut [u8; HEADER_BYTES_MAX]) -> &[u8] {
+/// Appends the header of an array (`*`), a bulk string (`$`) and their like.
+#[inline(always)]
+pub fn encode_header(kind: u8, number: usize, out: &mut BytesMut) {
+    // Those of a known length are written without a call.
+    let digit = |unit: usize| b'0' + (number / unit % 10) as u8;
+    match number {
+        0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        100..1000 => out.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']),
+        _ => put_any_header(kind, number as i64, out),
+    }
+}
+
+fn put_any_header(kind: u8, number: i64, out: &mut BytesMut) {
+    let mut line = [0; HEADER_BYTES_MAX];
     let (digits, end) = line[1..].split_first_chunk_mut::<20>().expect("a line is longer");
     end.copy_from_slice(b"\r\n");
     let start = digits.len() - decimal(number, digits).len();
     line[start] = kind;
-    &line[start..]
+    out.put_slice(&line[start..]);
 }
 
 /// The decimal text of `number`, written into the end of `digits`.

@@ -21,11 +21,13 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::error::RequestError;
-use super::{Args, inline};
+use super::{Args, inline, short};
 use crate::limits;
 
 /// Most range slots kept for the next request: a rare giant must not hold its memory for ever.
 const SLOTS_KEPT: usize = 1024;
+/// Range slots that a parser begins with: one that reads a single request need not grow.
+const SLOTS_AT_FIRST: usize = 16;
 /// Most bytes of unescaped inline text kept for the next request.
 const INLINE_BYTES_KEPT: usize = 4096;
 /// More digits than a header within any limit has; longer headers take the slow path.
@@ -322,7 +324,11 @@ impl RequestParser {
             if self.remaining > self.limits.arguments {
                 return Err(RequestError::MultibulkLength);
             }
+            self.ranges.reserve(SLOTS_AT_FIRST);
             self.stage = Stage::Length;
+        }
+        if self.stage == Stage::Length {
+            self.short_strings(buffer);
         }
         while self.remaining > 0 {
             let Some(length) = self.body_length(buffer)? else { return Ok(Parsed::Incomplete) };
@@ -345,6 +351,23 @@ impl RequestParser {
             self.stage = Stage::Length;
         }
         Ok(Parsed::Request { consumed: self.position })
+    }
+
+    /// Takes the strings at `position` for as long as they are short and whole, as nearly all are, with no stage between them.
+    #[inline]
+    fn short_strings(&mut self, buffer: &[u8]) {
+        let (mut at, mut remaining, mut bytes) = (self.position, self.remaining, self.bytes);
+        while remaining > 0
+            && let Some((string, rest)) = buffer.get(at..).and_then(short::string)
+            && string.len() <= self.limits.bulk_bytes
+        {
+            let end = buffer.len() - rest.len() - b"\r\n".len();
+            self.count_work(end - string.len() - at);
+            self.ranges.push(end - string.len()..end);
+            (at, remaining, bytes) = (buffer.len() - rest.len(), remaining - 1, bytes + string.len());
+        }
+        (self.position, self.remaining, self.bytes) = (at, remaining, bytes);
+        self.searched = self.searched.max(at);
     }
 
     /// The length of the bulk string whose body starts at `position`; reads its header if needed.

@@ -1,16 +1,15 @@
-//! Requests of the shapes that nearly all have: `GET key`, `SET key value [EX seconds|PX ms]`, `SETEX key seconds value`.
+//! Requests of the shapes that nearly all have: `GET key`, `SET key value [EX seconds|PX ms]`, `SETEX key seconds value`;
+//! and `MGET key`, as which nodes forward each key of an `MGET`.
 //!
 //! For: knowing them at a glance. What is of another shape, or not whole, or wrong, is nothing to this room.
-//! Not here: all other requests (`request`), which also parses these, to the same arguments.
+//! Not here: all other requests (`request`), which also parses these, to the same arguments, and reads short strings
+//! as this room does.
 
 use std::num::NonZeroU64;
 
 use super::number::integer;
 use crate::command::CommandId;
 
-/// Digits of a length. Short requests run together, so each waits for the bytes of all: those with a thousand or more run
-/// alone.
-const DIGITS_MAX: usize = 3;
 /// Digits of a time to live: added to any present moment it is far from what a deadline may be at most.
 const TTL_DIGITS_MAX: usize = 10;
 
@@ -21,7 +20,7 @@ pub struct Short<'a> {
     pub command: CommandId,
     /// The key.
     pub key: &'a [u8],
-    /// What is to be written; `None` for `GET`.
+    /// What is to be written; `None` for a read.
     pub value: Option<&'a [u8]>,
     /// How long that is to live, ms.
     pub ttl_ms: Option<NonZeroU64>,
@@ -36,6 +35,7 @@ impl<'a> Short<'a> {
     pub fn name(&self) -> &'static str {
         match self.command {
             CommandId::Get => "get",
+            CommandId::MGet => "mget",
             CommandId::SetEx => "setex",
             _ => "set",
         }
@@ -49,6 +49,7 @@ impl<'a> Short<'a> {
         let (command, rest) = match head {
             b"*2\r\n$3\r\n" => (CommandId::Get, word(b"get", rest)?),
             b"*3\r\n$3\r\n" | b"*5\r\n$3\r\n" => (CommandId::Set, word(b"set", rest)?),
+            b"*2\r\n$4\r\n" => (CommandId::MGet, word(b"mget", rest)?),
             b"*4\r\n$5\r\n" => (CommandId::SetEx, word(b"setex", rest)?),
             _ => return None,
         };
@@ -89,27 +90,22 @@ fn ttl(unit_ms: u64, buffer: &[u8]) -> Option<(NonZeroU64, &[u8])> {
     Some((NonZeroU64::new(count * unit_ms)?, rest))
 }
 
-/// The bulk string that `buffer` begins with, and what stands behind it.
+/// The bulk string of under a thousand bytes that `buffer` begins with, and what stands behind it. Short requests run
+/// together, so each waits for the bytes of all: those with longer strings run alone.
 #[inline(always)]
-fn string(buffer: &[u8]) -> Option<(&[u8], &[u8])> {
-    let digits = buffer.strip_prefix(b"$")?;
-    let (mut length, mut count) = (0, 0);
-    loop {
-        let digit = digits.get(count)?.wrapping_sub(b'0');
-        if digit > 9 {
-            break;
+pub(super) fn string(buffer: &[u8]) -> Option<(&[u8], &[u8])> {
+    let digit = |byte: u8| usize::from(byte - b'0');
+    let (length, head) = match *buffer.first_chunk()? {
+        [b'$', ones @ b'0'..=b'9', b'\r', b'\n', _, _] => (digit(ones), 4),
+        [b'$', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n', _] => {
+            (10 * digit(tens) + digit(ones), 5)
         }
-        // A zero has nothing behind it.
-        if count == DIGITS_MAX || count > 0 && length == 0 {
-            return None;
+        [b'$', hundreds @ b'1'..=b'9', tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n'] => {
+            (100 * digit(hundreds) + 10 * digit(tens) + digit(ones), 6)
         }
-        length = length * 10 + usize::from(digit);
-        count += 1;
-    }
-    if count == 0 {
-        return None;
-    }
-    let (bytes, rest) = digits[count..].strip_prefix(b"\r\n")?.split_at_checked(length)?;
+        _ => return None,
+    };
+    let (bytes, rest) = buffer[head..].split_at_checked(length)?;
     Some((bytes, rest.strip_prefix(b"\r\n")?))
 }
 
@@ -122,8 +118,9 @@ mod tests {
 
     /// Requests, whole or cut, some with a byte that is wrong.
     fn bytes() -> impl Strategy<Value = Vec<u8>> {
-        let name =
-            proptest::sample::select(vec!["GET", "set", "SeT", "gEt", "SETex", "SETNX", "DEL", "GETS"]);
+        let name = proptest::sample::select(vec![
+            "GET", "set", "SeT", "gEt", "SETex", "SETNX", "DEL", "GETS", "mGET",
+        ]);
         let of = |words: &'static [&str]| proptest::sample::select(words).prop_map(Vec::from);
         let word = prop_oneof![
             proptest::collection::vec(any::<u8>(), 0..130),
@@ -156,6 +153,7 @@ mod tests {
         let count = |text| integer(text).filter(|count| (1..10_000_000_000).contains(count));
         let (command, value, ttl_ms) = match *args {
             [_, _] if is(0, "get") => (CommandId::Get, None, 0),
+            [_, _] if is(0, "mget") => (CommandId::MGet, None, 0),
             [_, _, value] if is(0, "set") => (CommandId::Set, Some(value), 0),
             [_, _, time, value] if is(0, "setex") => (CommandId::SetEx, Some(value), 1000 * count(time)?),
             [_, _, value, _, time] if is(0, "set") && is(3, "ex") => {
@@ -175,7 +173,9 @@ mod tests {
         #[test]
         fn what_is_short_is_the_same_to_the_parser(bytes in bytes()) {
             let mut parser = RequestParser::default();
-            let parsed = parser.parse(&bytes);
+            // Byte by byte: whole strings it would read as this room does.
+            let mut steps = (0..=bytes.len()).map(|end| parser.parse(&bytes[..end]));
+            let parsed = steps.find(|step| !matches!(step, Ok(Parsed::Incomplete))).unwrap_or(Ok(Parsed::Incomplete));
             let args: Vec<&[u8]> = match parsed {
                 Ok(Parsed::Request { .. }) => parser.args(&bytes).iter().collect(),
                 _ => Vec::new(),

@@ -19,6 +19,7 @@ SET s:# {VALUE}
 SET lock:# token NX PX 30000
 GET s:#
 GET missing:#
+MGET{" s:#" * 10}
 INCR n:#
 APPEND a:# more
 EXPIRE s:# 1000

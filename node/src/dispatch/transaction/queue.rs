@@ -9,7 +9,7 @@ use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::id::Position;
 use korum_protocol::resp::Args;
-use korum_protocol::resp::decode::encode_header;
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::rope::Rope;
 
 use super::bulks::Bulks;

@@ -18,6 +18,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use korum_protocol::command::CommandId;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
@@ -28,12 +29,12 @@ use tokio::time::Sleep;
 use self::trips::{Lane, Rider, Trips};
 use crate::admin::stats::Counter;
 use crate::dispatch::glance::{self, Glancer, KEYS_MAX, Sight};
+use crate::dispatch::short::fetch_route;
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::Glance;
 use crate::net::session::PortKind;
 use crate::node::Node;
-use crate::store::near;
 
 pub(super) use self::luck::Luck;
 
@@ -86,7 +87,7 @@ impl Relay {
         self.asked.clear();
         let mut at = 0;
         while self.asked.len() < KEYS_MAX
-            && let Some(Short { key, value: None, consumed, .. }) = Short::read(&input[at..])
+            && let Some(Short { command: CommandId::Get, key, consumed, .. }) = Short::read(&input[at..])
         {
             at += consumed;
             let end = at - b"\r\n".len();
@@ -105,7 +106,7 @@ impl Relay {
         let partition = |slot| view.partition_of_slot(slot);
         let is_here = |slot| port == PortKind::Cluster || node.store().is_served(partition(slot));
         for &(slot, _) in self.asked.iter().filter(|(slot, _)| !is_here(*slot)) {
-            near::fetch(&view.row(partition(slot)).primary, size_of::<Option<NodeId>>());
+            fetch_route(view, partition(slot));
         }
         let trip = self.trips.begin(seat);
         for (slot, key) in &self.asked {

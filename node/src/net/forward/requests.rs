@@ -80,7 +80,8 @@ impl Requests {
         first.into_iter().for_each(|first| batch.keep(first.into()));
         let (mut reader, mut start) = (batch.reader(), 0);
         while start < body.len() {
-            if takes_short_rows && !hands_back && batch.takes_short_rows(caller) {
+            hands_back |= batch.reply_bytes() >= reply_bytes_max;
+            if takes_short_rows && !hands_back && !batch.is_tired(node) && batch.takes_short_rows(caller) {
                 let view = node.view_guard();
                 let mut requests = short::Requests::new();
                 short_requests(body, start, usize::MAX, &mut requests);
@@ -95,9 +96,7 @@ impl Requests {
             let spec = resolve(&args);
             // Nobody would send a message again.
             let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
-            hands_back |= batch.reply_bytes() >= reply_bytes_max
-                || batch.is_closed()
-                || is_sent_again && batch.is_tired(node);
+            hands_back |= batch.is_closed() || is_sent_again && batch.is_tired(node);
             if !hands_back {
                 let measure = match &spec {
                     Ok(spec) => Measure::begin(node, spec, &args),
