@@ -26,8 +26,6 @@ use crate::limits;
 
 /// Most range slots kept for the next request: a rare giant must not hold its memory for ever.
 const SLOTS_KEPT: usize = 1024;
-/// Range slots that a parser begins with: one that reads a single request need not grow.
-const SLOTS_AT_FIRST: usize = 16;
 /// Most bytes of unescaped inline text kept for the next request.
 const INLINE_BYTES_KEPT: usize = 4096;
 /// More digits than a header within any limit has; longer headers take the slow path.
@@ -324,7 +322,6 @@ impl RequestParser {
             if self.remaining > self.limits.arguments {
                 return Err(RequestError::MultibulkLength);
             }
-            self.ranges.reserve(SLOTS_AT_FIRST);
             self.stage = Stage::Length;
         }
         if self.stage == Stage::Length {
