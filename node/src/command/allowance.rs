@@ -53,7 +53,7 @@ impl Allowance {
         }
     }
 
-    /// For a command of a script.
+    /// For a command of a script that has not written, so that an error leaves nothing half done.
     #[must_use]
     pub fn in_script(self) -> Self {
         Self { is_for_script: self != Self::ANY, ..self }

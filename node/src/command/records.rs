@@ -30,7 +30,7 @@ impl Call<'_> {
     /// Returns when there is room for so many records. To be called before anything is changed.
     ///
     /// # Errors
-    /// With the text of the reply; never for up to 4096, unless the command has taken much before.
+    /// With the text of the reply; never for up to 4096.
     pub(super) fn room_for_records(&self, count: usize) -> Result<(), Stop> {
         self.room_for(TIMES * RECORD_BYTES * count).map_err(|_| NO_ROOM.into())
     }

@@ -47,27 +47,17 @@ pub struct Bench {
     pub leeway: Option<Within>,
 }
 
-/// Leeway up to so many bytes, and for what has written `behind_a_write` more.
+/// Leeway up to so many bytes, and any for what goes on.
 pub struct Within {
     bytes: usize,
     /// The most that it was asked for.
     pub most: Cell<usize>,
-    pub behind_a_write: usize,
-    has_written: Cell<bool>,
-    overdrawn: Cell<usize>,
     denial: Cell<Option<Denied>>,
 }
 
 impl Within {
     pub fn new(bytes: usize) -> Self {
-        Self {
-            bytes,
-            most: Cell::new(0),
-            behind_a_write: 100 << 20,
-            has_written: Cell::new(false),
-            overdrawn: Cell::new(0),
-            denial: Cell::new(None),
-        }
+        Self { bytes, most: Cell::new(0), denial: Cell::new(None) }
     }
 
     fn lent(&self) -> &dyn Leeway {
@@ -78,23 +68,14 @@ impl Within {
 impl Leeway for Within {
     fn grant(&self, Want { held, more, maybe, has_written }: Want) -> Result<Duration, Denied> {
         self.most.set(self.most.get().max(held + more + maybe));
-        self.has_written.set(has_written);
-        if has_written && held + more > self.bound() {
-            return Err(Denied::NoRoom);
-        }
         if !has_written && held + more + maybe > self.bytes {
             self.denial.set(Some(Denied::NoRoom));
         }
         self.denial().map_or(Ok(Duration::ZERO), Err)
     }
 
-    fn overdraw(&self, want: Want) -> bool {
-        want.has_written && self.overdrawn.replace(want.held + want.more + (1 << 20)) == 0
-    }
-
     fn bound(&self) -> usize {
-        let beyond = if self.has_written.get() { self.behind_a_write } else { 1 << 20 };
-        self.overdrawn.get().max(self.bytes + beyond)
+        self.bytes + (1 << 20)
     }
 
     fn overrun(&self) {

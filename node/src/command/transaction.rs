@@ -7,7 +7,7 @@
 //! Nobody keeps a list of who watches what. `WATCH` takes the position at which the partition stands, and `EXEC`
 //! shows it again: the partition's history tells whether an effect since then took place where the key stands.
 
-use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, resolve};
+use korum_protocol::command::{CommandId, CommandSpec, Flags, resolve};
 use korum_protocol::id::Position;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
@@ -20,7 +20,7 @@ use crate::dispatch::execute;
 use crate::replication::history::History;
 use crate::store::Keyspace;
 use crate::store::database::{split, stored};
-use crate::store::limit::{Leeway, OUT_OF_MEMORY, Unbroken};
+use crate::store::limit::{Leeway, OUT_OF_MEMORY};
 
 /// Bytes of effects after which the commands of a unit that write are refused: with what one more command can make of
 /// its values, they still fit into one message. A unit of plain writes stays under it, since its request does.
@@ -106,11 +106,9 @@ pub(super) fn is_called_off(unit: Unit<'_>, keyspace: &Keyspace, history: &Histo
     unit.watched().any(|(key, since, swaps)| has_changed(keyspace, history, now_ms, key, since, swaps))
 }
 
-/// Runs a command that is a part of the call's. A script is stopped as it is anywhere: it might never end.
+/// Runs a command that is a part of the call's.
 fn run(call: &mut Call<'_>, spec: &CommandSpec, args: Args<'_>, names: &Names, marks_access: bool) {
-    let unbroken = call.leeway.filter(|_| spec.group != Group::Scripting).map(Unbroken);
     let mut nested = call.nested(args, names);
-    nested.leeway = unbroken.as_ref().map(|it| it as &dyn Leeway).or(nested.leeway);
     if spec.flags.contains(Flags::DENYOOM) && nested.room_to_go_on(0).is_err() {
         return nested.reply.error(OUT_OF_MEMORY);
     }

@@ -20,7 +20,6 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
 use smallvec::SmallVec;
 
-use self::room::Due;
 use super::convert::{bytes_in_lua, bytes_of, scalar_to_lua, to_lua};
 use super::format::general;
 use super::invoke::Host;
@@ -137,7 +136,7 @@ pub struct Terms {
 
 impl Host for Commands<'_, '_> {
     fn room_for(&self, lua: &Lua, outside: usize, more: usize) -> mlua::Result<()> {
-        self.ask(lua, outside, more, Due::Refusable)
+        self.ask(lua, outside, more)
     }
 
     fn ran_out(&self, lua: &Lua) {
@@ -161,14 +160,12 @@ impl Host for Commands<'_, '_> {
         };
         let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
-        let effects = self.call.effects.count();
         if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out) {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
-        let due = if self.call.effects.count() > effects { Due::Owed } else { Due::Refusable };
-        self.ask(lua, size, bytes_in_lua(&out), due)?;
+        self.ask(lua, size, bytes_in_lua(&out))?;
         if let Some(value) = scalar_to_lua(lua, &out) {
             return value.map(Ok);
         }
@@ -241,7 +238,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         if spec.flags.contains(Flags::WRITE) && self.terms.reads_only {
             return Err(READ_ONLY.into());
         }
-        // What has begun to write goes on for as long as its leeway lasts.
+        // What has begun to write goes on.
         let has_room = !self.call.is_full || self.terms.allows_full || self.call.effects.count() > 0;
         if spec.flags.contains(Flags::DENYOOM) && !has_room {
             return Err(OUT_OF_MEMORY.into());
@@ -289,7 +286,10 @@ impl<'c, 'a> Commands<'c, 'a> {
         };
         self.watch.add_work(prospect.time_nested());
         let mut nested = self.call.nested_apart(args, &names, ReplyWriter::new(out, version));
-        (nested.source, nested.allowance) = (source, nested.allowance.in_script());
+        nested.source = source;
+        if nested.effects.count() == 0 {
+            nested.allowance = nested.allowance.in_script();
+        }
         nested.leeway.take_if(|_| self.terms.allows_full);
         nested.looks.prepare(spec, self.marks_access);
         execute::run(spec.id, &mut nested);

@@ -1,7 +1,6 @@
 //! What scripts ask for under a memory limit, and what becomes of those that get nothing.
 
 use crate::command::testing::{Bench, Within};
-use crate::store::limit::Leeway;
 
 const MB: usize = 1_000_000;
 
@@ -53,31 +52,16 @@ fn one_goes_on_that_has_written_or_will_not_or_allows_it() {
 }
 
 #[test]
-fn one_that_has_written_is_killed_at_its_bound_unless_it_allows_more_and_what_it_wrote_stays() {
+fn one_that_has_written_comes_to_its_end_whatever_it_takes() {
     let wide = format!("local s = string.rep('v', 2e5) local t = {}", ["s"; 50].join(" .. "));
-    let pushing = "for i = 1, 1e4 do redis.pcall('rpush', '{k}l', string.rep('v', 1e3)) end";
-    for source in [&wide, &format!("pcall(function() {wide} end)"), pushing, "string.rep('v', 3e6)"] {
-        for (flags, begin) in [("", "-OOM Script killed"), ("#!lua flags=allow-oom\n", ":1|")] {
-            let mut bench = tight();
-            bench.leeway.iter_mut().for_each(|leeway| leeway.behind_a_write = MB);
-            let reply =
-                eval(&mut bench, &format!("{flags} redis.call('set', '{{k}}n', 1) {source} return 1"));
-            assert!(reply.starts_with(begin), "{source}: {reply}");
-            assert_eq!(bench.leeway.take().and_then(|leeway| leeway.denial()), None, "it is not begun anew");
-            assert_eq!(bench.words("get {k}n"), "$1|1|");
-        }
-    }
-}
-
-#[test]
-fn what_it_has_popped_it_gets_once_though_there_is_no_room() {
-    for (pops, begin) in [(1, "$2000000|"), (2, "-OOM Script killed")] {
-        let mut bench = tight();
-        bench.words(&format!("rpush {{k}}l {0} {0}{0}{0}{0} v", pops.to_string().repeat(2 * MB)));
-        bench.leeway = Some(Within::new(bench.keyspace.memory_bytes() + MB));
-        bench.leeway.iter_mut().for_each(|leeway| leeway.behind_a_write = 0);
-        let source = format!("local s for i = 1, {pops} do s = redis.call('lpop', '{{k}}l') end return s");
-        assert!(eval(&mut bench, &source).starts_with(begin), "{pops}");
+    for source in [
+        &wide,
+        "for i = 1, 1e3 do redis.call('rpush', '{k}l', string.rep('v', 1e4)) end",
+        "redis.call('setrange', '{k}r', 9e6, 'v') redis.call('get', '{k}r')",
+        "redis.call('bitop', 'not', '{k}r', 'k')",
+    ] {
+        let source = format!("redis.call('set', '{{k}}n', 1) {source} return redis.call('incr', '{{k}}n')");
+        assert_eq!(eval(&mut tight(), &source), ":2|", "{source}");
     }
 }
 
@@ -89,19 +73,6 @@ fn each_item_of_a_long_reply_counts() {
     assert_eq!(eval(&mut bench, "return #redis.call('lrange', '{k}l', 0, -1)"), ":20000|");
     let asked = bench.leeway.map_or(0, |leeway| leeway.most.get()) - before;
     assert!((2 * MB..5 * MB / 2).contains(&asked), "{asked}");
-}
-
-#[test]
-fn a_command_that_does_not_fit_behind_a_write_fails_alone() {
-    for command in ["'setrange', '{k}r', 9e6, 'v'", "'bitop', 'not', '{k}r', 'k'"] {
-        let mut bench = tight();
-        bench.leeway.iter_mut().for_each(|leeway| leeway.behind_a_write = 0);
-        let source = format!(
-            "redis.call('setrange', '{{k}}n', 2e6, 1) \
-             return {{redis.pcall({command}).err:sub(1, 3), redis.call('exists', '{{k}}n', '{{k}}r')}}"
-        );
-        assert_eq!(eval(&mut bench, &source), "*2|$3|OOM|:1|", "{command}");
-    }
 }
 
 #[test]

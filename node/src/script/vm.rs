@@ -355,7 +355,7 @@ impl Vm {
     ) -> mlua::Result<(bool, Value)> {
         let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
         let tables = commands
-            .begin(&self.lua, size)
+            .set_bound(&self.lua)
             .and_then(|()| make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?))));
         let outcome = tables.and_then(|(keys, arguments)| {
             invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))

@@ -50,7 +50,7 @@ use self::brim::Brim;
 pub use self::brim::{BRIM_LOOK, Inlet};
 pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
-pub use self::leeway::{Denied, Leeway, Unbroken, Want};
+pub use self::leeway::{Denied, Leeway, Want};
 pub use self::pages::choose_pages;
 use self::peers::Peers;
 pub use self::peers::room_for_copy;

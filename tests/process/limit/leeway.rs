@@ -258,42 +258,27 @@ fn a_script_that_begins_to_write_on_the_only_worker_makes_its_room_itself() {
     (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
 }
 
-const PUSHING: &str = "while true do redis.call('RPUSH', KEYS[1], string.rep('v', 1000)) end";
-
 #[test]
-fn a_script_that_writes_without_end_is_killed_within_the_tenth_and_its_copy_has_all_that_it_wrote() {
+fn a_script_that_has_written_comes_to_its_end_in_a_full_node() {
     let _alone = alone();
-    for policy in ["noeviction", "allkeys-lru"] {
-        let settings = ["--replication", "2", "--lua-time-limit", "20000", "--request-timeout", "30s"];
-        let cluster = Cluster::start_with(2, &settings);
-        let [mut client, _] = [0, 1].map(|node| limit(&cluster, node, policy));
-        let key = cluster.key_of("list", 0);
-        for number in 0..200 {
-            assert!(run(&mut client, &format!("SET {number} V"), 1_000_000).is_ok());
-        }
-        let killed = eval(&mut client, PUSHING, &key).text();
-        assert!(killed.starts_with("OOM Script killed"), "{policy}: {killed}");
-        (0..2).for_each(|node| assert_within_the_tenth(&cluster, node));
-        let written = run(&mut client, &format!("LLEN {key}"), 0).integer().expect("a number");
-        assert!(written > 10_000, "{policy}: it had written {written} items");
-        let copied = run(&mut cluster.cluster_port(1), &format!("READONLY;LLEN {key}"), 0);
-        assert_eq!(copied.integer(), Some(written), "{policy}: {copied:?}");
-    }
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "noeviction");
+    assert!(run(&mut client, "SET {t} V;SET {t}n 1", 8_000_000).is_ok());
+    fill_without_eviction(&mut client, "k");
+    let source = "redis.call('DEL', '{t}n') redis.call('SET', '{t}', redis.call('GET', '{t}') .. 'v') \
+                  return redis.call('STRLEN', '{t}')";
+    assert_eq!(eval(&mut client, source, "{t}"), Reply::Integer(8_000_001));
 }
 
 #[test]
-fn room_is_made_for_a_string_that_is_doubled_behind_a_write_and_a_wider_step_is_killed() {
+fn room_is_made_for_a_string_that_is_doubled_behind_a_write() {
     let _alone = alone();
-    let wide = format!("s = string.rep('v', 5e5) s = {}", ["s"; 60].join(" .. "));
-    for (steps, reply) in [("while #s < 1e7 do s = s .. s end", "16777216"), (&wide, "OOM Script killed")] {
-        let cluster = Cluster::start(1);
-        let mut client = limit(&cluster, 0, "allkeys-lru");
-        fill_with_long_values(&mut client);
-        let source = format!("redis.call('SET', KEYS[1], 1) local s = 'v' {steps} return tostring(#s)");
-        let answer = eval(&mut client, &source, "k").text();
-        assert!(answer.starts_with(reply), "{answer}");
-        assert_within_the_tenth(&cluster, 0);
-    }
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    fill_with_long_values(&mut client);
+    let source = "redis.call('SET', KEYS[1], 1) local s = 'v' while #s < 1e7 do s = s .. s end return #s";
+    assert_eq!(eval(&mut client, source, "k"), Reply::Integer(1 << 24));
+    assert_within_the_tenth(&cluster, 0);
 }
 
 #[test]

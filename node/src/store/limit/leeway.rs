@@ -11,12 +11,8 @@ pub trait Leeway {
     /// Returns when it may be taken: how long that took.
     ///
     /// # Errors
-    /// When the command has to end without writing; from then on always. If it has written, only this is not to be taken.
+    /// When the command has to end without writing; from then on always. Never if it has written.
     fn grant(&self, want: Want) -> Result<Duration, Denied>;
-
-    /// Grants what one that has written was refused, and little beyond, since that would be lost else; false from the
-    /// second time on.
-    fn overdraw(&self, want: Want) -> bool;
 
     /// The most that it may hold without telling, bytes; as [`Want::held`]. It moves with what is granted.
     fn bound(&self) -> usize;
@@ -24,7 +20,7 @@ pub trait Leeway {
     /// It has met that bound, and ends without writing: there is a denial from now on.
     fn overrun(&self);
 
-    /// The error of one that has not written, if there was one. Nothing more of the command may run then.
+    /// That error, if there was one. Nothing more of the command may run then.
     fn denial(&self) -> Option<Denied>;
 }
 
@@ -37,7 +33,7 @@ pub struct Want {
     pub more: usize,
     /// Bytes beyond those that it may take without telling.
     pub maybe: usize,
-    /// It has changed something, or is to be treated so: it cannot be begun anew.
+    /// It has changed something, or is to be treated so: it is neither begun anew nor refused.
     pub has_written: bool,
 }
 
@@ -48,31 +44,4 @@ pub enum Denied {
     NoRoom,
     /// It is to begin anew when so many bytes more have room.
     Later(usize),
-}
-
-/// That of the commands of a transaction, which is done as a whole or not at all: behind its first write room is made as far
-/// as that goes, and nothing is refused.
-pub struct Unbroken<'a>(pub &'a dyn Leeway);
-
-impl Leeway for Unbroken<'_> {
-    fn grant(&self, want: Want) -> Result<Duration, Denied> {
-        let granted = self.0.grant(want);
-        if want.has_written { Ok(granted.unwrap_or_default()) } else { granted }
-    }
-
-    fn overdraw(&self, want: Want) -> bool {
-        self.0.overdraw(want)
-    }
-
-    fn bound(&self) -> usize {
-        self.0.bound()
-    }
-
-    fn overrun(&self) {
-        self.0.overrun();
-    }
-
-    fn denial(&self) -> Option<Denied> {
-        self.0.denial()
-    }
 }

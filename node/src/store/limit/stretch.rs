@@ -6,7 +6,7 @@
 //! When keys have to go for it the first time, it is given up, and begun anew behind that. Later, or once it has written,
 //! it waits under its partition's lock, where only keys of other partitions can go; a worker cannot wait, and evicts itself.
 //! One that cannot tell of each step, as Lua, is kept within a bound instead, and begun anew with more if it meets that.
-//! One that has written is refused last of all: when no more keys go, and the node would pass the tenth above its limit.
+//! One that has written is never refused, since it would be left half done: keys go for it as far as they may.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -79,9 +79,6 @@ struct Granted<'n> {
     most: Option<usize>,
     /// For so many of them there has been room.
     had: usize,
-    /// As [`Want::has_written`], when it last asked.
-    has_written: bool,
-    is_overdrawn: bool,
     coming: Option<Coming<&'n Node>>,
     /// Once it has stood in line: its turn, if that has come.
     turn: Option<Option<MutexGuard<'n, ()>>>,
@@ -111,20 +108,12 @@ impl<'n> Stretch<'n> {
 
     /// Its bound, beyond what was foreseen.
     fn unseen(&self, granted: &mut Granted<'n>) -> usize {
-        let Granted { bytes, had, has_written, coming, unseen, .. } = granted;
+        let Granted { bytes, had, coming, unseen, .. } = granted;
         *unseen.get_or_insert_with(|| {
-            let beyond = BOUND_STEPS * self.step();
             let spare = self.node.spare_beside(coming.as_ref().map_or(0, Coming::bytes)) as usize;
-            // One that has written stays at its bound, where the rest of the tenth is for what is not counted of it.
-            let spare = spare.saturating_sub(if *has_written { beyond } else { 0 });
             *had = spare.min(*bytes).max(*had);
-            spare.max(*had) + beyond
+            spare.max(*had) + BOUND_STEPS * self.step()
         })
-    }
-
-    /// Are so many bytes over that?
-    fn is_beyond(&self, granted: &mut Granted<'n>, bytes: usize) -> bool {
-        bytes > self.step() && bytes > self.unseen(granted)
     }
 
     /// Grants `all` bytes beyond what was foreseen to one that has not written.
@@ -167,20 +156,18 @@ impl<'n> Stretch<'n> {
     #[cold]
     fn extend_behind_a_write(&self, granted: &mut Granted<'n>, all: usize, needs: usize, want: Want) {
         let (node, wait) = (self.node, Wait::new(self.node, granted));
-        let bytes = all.min(needs.max(scratch::most(node)));
+        let most = scratch::most(node);
         let coming = granted.coming.get_or_insert_with(|| Coming::new(&node, 0));
-        if matches!(node.room_ahead(needs, coming.bytes()), Room::None(_)) {
-            // No key goes for what it will not get. It counts for what it holds.
-            coming.set(needs.saturating_sub(want.more).max(coming.bytes()));
-            granted.unseen = None;
-            return;
-        }
+        // Not every key goes for what would not fit then either.
+        let may_fit = !matches!(node.room_ahead(needs, coming.bytes()), Room::None(_));
+        let needs = if may_fit { needs } else { needs.min(most) };
+        let bytes = all.min(needs.max(most));
         let is_tight =
             bytes as u64 + Inlet::Client.allowance(node.live.maxmemory()) > node.spare_beside(coming.bytes());
         coming.set(bytes);
         if is_tight && node.policy().is_some() {
             self.make_room(granted, want.more + bytes - needs, &wait);
-            let is_missing = || needs as u64 > node.spare_beside(bytes);
+            let is_missing = || may_fit && needs as u64 > node.spare_beside(bytes);
             while self.attempt != Attempt::Quick && is_missing() && wait.goes_on(WAIT_MAX) {
                 node.limit.here.ask();
             }
@@ -241,34 +228,18 @@ impl Leeway for Stretch<'_> {
         self.denial().map_or(Ok(()), Err)?;
         let (step, granted) = (self.step(), &mut *self.granted.borrow_mut());
         let (needs, waited) = (self.needs(want), granted.waited);
-        // Behind a write, what its bound leaves it anyway is not asked for.
+        // Behind a write, no key goes for the little that it may take within the tenth.
         let maybe = want.maybe.saturating_sub(if want.has_written { BOUND_STEPS * step } else { 0 });
         let all = self.needs(Want { more: want.more + maybe, ..want });
-        let is_new = all > granted.bytes + step;
+        if all <= granted.bytes + step {
+            return Ok(Duration::ZERO);
+        }
         if want.has_written {
-            if !std::mem::replace(&mut granted.has_written, true) {
-                granted.unseen = None;
-            }
-            if is_new || self.is_beyond(granted, needs) {
-                self.extend_behind_a_write(granted, all, needs, want);
-            }
-            if self.is_beyond(granted, needs) {
-                return Err(Denied::NoRoom);
-            }
-        } else if is_new {
+            self.extend_behind_a_write(granted, all, needs, want);
+        } else {
             self.extend(granted, all, want).inspect_err(|&denial| self.denial.set(Some(denial)))?;
         }
         Ok(granted.waited - waited)
-    }
-
-    fn overdraw(&self, want: Want) -> bool {
-        let (step, granted) = (self.step(), &mut *self.granted.borrow_mut());
-        if !want.has_written || std::mem::replace(&mut granted.is_overdrawn, true) {
-            return false;
-        }
-        let bound = self.needs(want) + step;
-        (granted.had, granted.unseen) = (bound.saturating_sub(BOUND_STEPS * step), None);
-        true
     }
 
     fn bound(&self) -> usize {
