@@ -4,7 +4,9 @@
 //! Not here: how a sorted set is kept (`store::sorted_set`), what a cell is (`cell`).
 //! Next: `search` finds places in an area, which `area` covers with cells.
 
+use compact_str::{CompactString, format_compact};
 use korum_protocol::resp::Args;
+use smallvec::SmallVec;
 
 use super::args::is;
 use super::sorted_set::number;
@@ -49,7 +51,7 @@ pub fn geoadd(call: &mut Call<'_>) {
         let members = (first..call.args.len())
             .step_by(3)
             .map(|index| Ok((position(&call.args, index)?.to_score(), call.arg(index + 2))))
-            .collect::<Result<Vec<_>, Stop>>()?;
+            .collect::<Result<SmallVec<[_; 4]>, Stop>>()?;
         call.read_collection::<SortedSet>(place)?;
         let (mut added, mut changed) = (0, 0);
         call.edit(place, Kind::SortedSet, |set| {
@@ -106,15 +108,15 @@ pub fn geodist(call: &mut Call<'_>) {
 }
 
 /// A distance, with four decimals.
-fn distance_text(distance: f64) -> String {
-    format!("{distance:.4}")
+fn distance_text(distance: f64) -> CompactString {
+    format_compact!("{distance:.4}")
 }
 
 /// A coordinate: 17 decimals, less the zeros at the end.
-fn coordinate_text(coordinate: f64) -> String {
-    let text = format!("{coordinate:.17}");
+fn coordinate_text(coordinate: f64) -> CompactString {
+    let text = format_compact!("{coordinate:.17}");
     let short = text.trim_end_matches('0').trim_end_matches('.');
-    if short == "-0" { "0" } else { short }.to_owned()
+    if short == "-0" { "0" } else { short }.into()
 }
 
 /// `GEOPOS key member …`

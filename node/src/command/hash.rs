@@ -4,6 +4,8 @@
 //! Not here: how a hash is kept (`store::hash`).
 //! Next: `random_field` picks by chance.
 
+use korum_protocol::resp::reply::decimal;
+
 use super::args::{integer, wrong_number};
 use super::scan::{self, reply_head};
 use super::string::float::LongDouble;
@@ -212,7 +214,7 @@ pub fn hincrby(call: &mut Call<'_>) {
             Some(value) => text::parse(value).ok_or("ERR hash value is not an integer")?,
         };
         let new = old.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
-        set_kept(call, field, new.to_string().as_bytes())?;
+        set_kept(call, field, decimal(new, &mut [0; 20]))?;
         call.notify(Classes::HASH, "hincrby", place);
         call.reply.integer(new);
         Ok(())
@@ -233,9 +235,9 @@ pub fn hincrbyfloat(call: &mut Call<'_>) {
         };
         let new = old.plus(increment).ok_or("ERR increment would produce NaN or Infinity")?;
         let value = new.to_text();
-        set_kept(call, field, value.as_bytes())?;
+        set_kept(call, field, &value)?;
         call.notify(Classes::HASH, "hincrbyfloat", place);
-        call.reply.bulk(value.as_bytes());
+        call.reply.bulk(&value);
         Ok(())
     });
 }

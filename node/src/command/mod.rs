@@ -32,6 +32,7 @@ mod operand;
 mod removal;
 mod repeats;
 mod result;
+pub mod slate;
 // About keys, under a partition's lock.
 pub mod bitmap;
 pub mod blocking;

@@ -12,7 +12,7 @@ use korum_protocol::resp::Args;
 use super::args::small_integer;
 use super::{Call, Stop};
 use crate::dispatch::{Caller, Port};
-use crate::store::database::{Databases, MARK, stored};
+use crate::store::database::{Databases, MARK, Marked, marked, stored};
 use crate::store::keyspace::Place;
 
 /// The answer to a number that no database has.
@@ -30,6 +30,8 @@ pub struct Names {
     is_cluster: bool,
     /// Whose call it is, as [`Caller::user`] tells it.
     user: Epoch,
+    /// The one that was asked for first, and its argument: most calls have no other.
+    first: OnceCell<(usize, Marked)>,
     /// By argument, made when they are asked for.
     others: OnceCell<Box<[StoredForm]>>,
 }
@@ -50,6 +52,7 @@ impl Names {
             first_other,
             is_cluster,
             user: Epoch(0),
+            first: OnceCell::new(),
             others: OnceCell::new(),
         }
     }
@@ -111,6 +114,10 @@ impl Names {
     fn other<'n>(&'n self, arguments: usize, index: usize, key: &'n [u8]) -> &'n [u8] {
         if self.room == 0 && key.is_empty() {
             return key;
+        }
+        let (at, first) = self.first.get_or_init(|| (index, marked(self.room, key)));
+        if *at == index {
+            return first;
         }
         let others = self.others.get_or_init(|| vec![OnceCell::new(); arguments].into());
         // A key that is given back as it came would be one of another database.

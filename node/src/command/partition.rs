@@ -8,8 +8,9 @@ use std::borrow::Cow;
 
 use korum_protocol::command::glob;
 use korum_protocol::resp::Args;
+use smallvec::SmallVec;
 
-use super::args::small_integer;
+use super::args::{is, small_integer};
 use super::{Call, SYNTAX_ERROR, Stop};
 use crate::admin::notable::{self, Notable, keep_heaviest};
 use crate::store::database::split;
@@ -79,17 +80,19 @@ pub fn clear(call: &mut Call<'_>) {
 /// `KEYS` is what earlier releases ask.
 pub fn part(call: &mut Call<'_>) {
     let args = call.args;
-    match args.get(3).map(<[u8]>::to_ascii_uppercase).as_deref() {
-        Some(b"COUNT") => call.reply.integer(call.keyspace.count(call.names.room()).keys as i64),
-        Some(b"SIZES") => sizes(call),
-        Some(b"SWAPPED") if args.len() == 5 => {
+    let mut word = SmallVec::<[u8; 8]>::from_slice(args.get(3).unwrap_or_default());
+    word.make_ascii_uppercase();
+    match &word[..] {
+        b"COUNT" => call.reply.integer(call.keyspace.count(call.names.room()).keys as i64),
+        b"SIZES" => sizes(call),
+        b"SWAPPED" if args.len() == 5 => {
             let swaps = std::str::from_utf8(&args[4]).ok().and_then(|text| text.parse::<u64>().ok());
             call.reply.integer(swaps.is_some_and(|swaps| call.names.databases().swaps() >= swaps).into());
         }
-        Some(b"RANDOM") => random(call),
-        Some(b"KEYS") if args.len() == 5 => keys(call, &args[4]),
-        Some(b"SCAN") if args.len() >= 6 => scan(call),
-        Some(b"LARGE") if args.len() == 5 => large(call),
+        b"RANDOM" => random(call),
+        b"KEYS" if args.len() == 5 => keys(call, &args[4]),
+        b"SCAN" if args.len() >= 6 => scan(call),
+        b"LARGE" if args.len() == 5 => large(call),
         _ => call.reply.error(SYNTAX_ERROR),
     }
 }
@@ -117,23 +120,19 @@ fn large(call: &mut Call<'_>) {
     let count = small_integer(&call.args[4]).ok().and_then(|count| usize::try_from(count).ok());
     let Some(count) = count else { return call.reply.error(SYNTAX_ERROR) };
     let databases = call.names.databases();
-    let (mut found, mut least, mut from) = (Vec::new(), 0, Some(HashPosition::START));
-    while let Some(position) = from {
-        let scanned = call.keyspace.scan(position, LOOKED_MAX);
-        for entry in scanned.entries {
-            let weight = entry.memory_bytes() as u64;
-            if weight <= least || entry.is_expired(call.now_ms) || reserved::is_reserved(entry.key()) {
-                continue;
-            }
-            let (room, name) = split(entry.key());
-            found.push(Notable { key: name.to_vec(), database: databases.database(room), weight });
-            if found.len() > 2 * count {
-                keep_heaviest(&mut found, count);
-                least = found.last().map_or(0, |last| last.weight);
-            }
+    let (mut found, mut least) = (Vec::new(), 0);
+    call.keyspace.visit(HashPosition::START, usize::MAX, |entry| {
+        let weight = entry.memory_bytes() as u64;
+        if weight <= least || entry.is_expired(call.now_ms) || reserved::is_reserved(entry.key()) {
+            return;
         }
-        from = scanned.next;
-    }
+        let (room, name) = split(entry.key());
+        found.push(Notable { key: name.to_vec(), database: databases.database(room), weight });
+        if found.len() > 2 * count {
+            keep_heaviest(&mut found, count);
+            least = found.last().map_or(0, |last| last.weight);
+        }
+    });
     keep_heaviest(&mut found, count);
     notable::write(&found, &mut call.reply);
 }
@@ -154,18 +153,9 @@ fn random(call: &mut Call<'_>) {
 fn keys(call: &mut Call<'_>, pattern: &[u8]) {
     let mut found: Vec<&[u8]> = Vec::new();
     let room = call.names.room();
-    let mut from = Some(HashPosition::START);
-    while let Some(position) = from {
-        let scanned = call.keyspace.scan(position, usize::MAX);
-        found.extend(
-            scanned
-                .entries
-                .iter()
-                .filter_map(|entry| name_in(*entry, room, call.now_ms))
-                .filter(|name| glob::matches(pattern, name)),
-        );
-        from = scanned.next;
-    }
+    call.keyspace.visit(HashPosition::START, usize::MAX, |entry| {
+        found.extend(name_in(entry, room, call.now_ms).filter(|name| glob::matches(pattern, name)));
+    });
     call.reply.array(found.len());
     for key in found {
         call.reply.bulk(key);
@@ -191,20 +181,17 @@ fn scan(call: &mut Call<'_>) {
     // Where the database has a small share of the keys, more of them are looked at.
     let share = call.keyspace.len() / held;
     let count = if share > 1 { count.max(count.saturating_mul(share).min(LOOKED_MAX)) } else { count };
-    let scanned = call.keyspace.scan(HashPosition::new(from), count);
-    let is_wanted = |key: &[u8], type_name: &str| {
-        filter.pattern.is_none_or(|pattern| glob::matches(pattern, key))
-            && filter.type_name.is_none_or(|wanted| wanted.eq_ignore_ascii_case(type_name.as_bytes()))
-    };
-    let found: Vec<&[u8]> = scanned
-        .entries
-        .iter()
-        .filter_map(|entry| Some((name_in(*entry, room, call.now_ms)?, entry)))
-        .filter(|(name, entry)| is_wanted(name, entry.value().type_name()))
-        .map(|(name, _)| name)
-        .collect();
+    let mut found = SmallVec::<[&[u8]; 32]>::new();
+    let next = call.keyspace.visit(HashPosition::new(from), count, |entry| {
+        if let Some(name) = name_in(entry, room, call.now_ms)
+            && filter.pattern.is_none_or(|pattern| glob::matches(pattern, name))
+            && filter.type_name.is_none_or(|wanted| is(wanted, entry.value().type_name()))
+        {
+            found.push(name);
+        }
+    });
     call.reply.array(2);
-    call.reply.integer(scanned.next.map_or(-1, |next| next.get() as i64));
+    call.reply.integer(next.map_or(-1, |next| next.get() as i64));
     call.reply.array(found.len());
     for key in found {
         call.reply.bulk(key);
@@ -223,10 +210,10 @@ impl<'a> Filter<'a> {
         let mut at = first;
         while let Some(word) = args.get(at) {
             let Some(value) = args.get(at + 1) else { return Err(Cow::Borrowed(SYNTAX_ERROR)) };
-            match word.to_ascii_lowercase().as_slice() {
-                b"match" => filter.pattern = Some(value),
-                b"type" => filter.type_name = Some(value),
-                b"count" => {
+            match word {
+                _ if is(word, "match") => filter.pattern = Some(value),
+                _ if is(word, "type") => filter.type_name = Some(value),
+                _ if is(word, "count") => {
                     let count = std::str::from_utf8(value).ok().and_then(|text| text.parse::<i64>().ok());
                     let count = count.ok_or(Cow::Borrowed("ERR value is not an integer or out of range"))?;
                     let count = u64::try_from(count).ok().filter(|&count| count > 0);

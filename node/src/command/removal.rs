@@ -24,7 +24,7 @@ impl Call<'_> {
         self.edit(place, picks.pick.kind(), |Edit { open, effects, reply, .. }| {
             picks.remove(open, |picked, rest| {
                 answer(reply, picked);
-                if is_naming && effects.spells_out(picked.member.len()) {
+                if is_naming && effects.spells_out(picked.member.item().len()) {
                     effects.change(place, picked.removal());
                 } else if std::mem::take(&mut is_naming) {
                     effects.removed(place, rest);

@@ -109,8 +109,8 @@ pub fn time(args: Args<'_>, wall_us: u64, reply: &mut ReplyWriter<'_>) {
         return wrong_arity("time", reply);
     }
     reply.array(2);
-    reply.bulk((wall_us / 1_000_000).to_string().as_bytes());
-    reply.bulk((wall_us % 1_000_000).to_string().as_bytes());
+    reply.bulk_integer((wall_us / 1_000_000).cast_signed());
+    reply.bulk_integer((wall_us % 1_000_000).cast_signed());
 }
 
 /// `LOLWUT [VERSION n] ...`: a meadow in which every flower knows where it stands.

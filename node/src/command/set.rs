@@ -9,8 +9,8 @@ use korum_protocol::resp::ReplyWriter;
 use super::scan::{self, reply_head};
 use super::{Call, reply_item, reply_string};
 use crate::replication::effect::{Effect, Reach};
+use crate::store::OwnedItem;
 use crate::store::keyspace::Place;
-use crate::store::member::Member;
 use crate::store::{Change, Classes, Collection, Item, Kind, Set, SetChange, SetRef};
 
 mod algebra;
@@ -159,7 +159,7 @@ pub fn smove(call: &mut Call<'_>) {
 
 /// Notes that a long member of one set comes to another, by its place in the first, which copies still have it in. Returns
 /// the member as it is stored, for the caller to add; `None` if it has to be named.
-fn note_lent(call: &mut Call<'_>, source: Place<'_>, target: Place<'_>, member: &[u8]) -> Option<Member> {
+fn note_lent(call: &mut Call<'_>, source: Place<'_>, target: Place<'_>, member: &[u8]) -> Option<OwnedItem> {
     let (effects, keyspace) = (&mut *call.effects, &*call.keyspace);
     if !(Item::Plain(member).is_long() && effects.spares_name(member) && effects.reach.covers_other_keys()) {
         return None;

@@ -2,26 +2,28 @@
 //!
 //! For: `cjson` and the arguments of commands, which Redis prints with 14 and 17 digits.
 
+use compact_str::{CompactString, ToCompactString, format_compact};
+
 /// As `printf("%.{precision}g")`; `inf`, `-inf`, `nan` and `-nan` as C prints those.
 #[must_use]
-pub fn general(value: f64, precision: usize) -> String {
+pub fn general(value: f64, precision: usize) -> CompactString {
     if !value.is_finite() {
         let sign = if value.is_sign_negative() { "-" } else { "" };
-        return format!("{sign}{}", if value.is_nan() { "nan" } else { "inf" });
+        return format_compact!("{sign}{}", if value.is_nan() { "nan" } else { "inf" });
     }
     if value.fract() == 0.0 && value.abs() < 1e14 && (value != 0.0 || value.is_sign_positive()) {
-        return (value as i64).to_string();
+        return (value as i64).to_compact_string();
     }
     let precision = precision.max(1);
-    let scientific = format!("{value:.*e}", precision - 1);
+    let scientific = format_compact!("{value:.*e}", precision - 1);
     let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     if exponent < -4 || exponent >= precision as i32 {
         let sign = if exponent < 0 { '-' } else { '+' };
-        return format!("{}e{sign}{:02}", trimmed(digits), exponent.abs());
+        return format_compact!("{}e{sign}{:02}", trimmed(digits), exponent.abs());
     }
     let decimals = usize::try_from(precision as i32 - 1 - exponent).unwrap_or(0);
-    trimmed(&format!("{value:.decimals$}")).to_owned()
+    trimmed(&format_compact!("{value:.decimals$}")).into()
 }
 
 /// Without zeros at the end of a fraction.

@@ -47,6 +47,12 @@ impl<'a> From<PackedRef<'a>> for BlockRef<'a> {
 }
 
 impl Block {
+    /// As [`Packed::remove_equal`], where one item at least is equal: so a long one goes.
+    pub(super) fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
+        self.long = None;
+        self.packed.remove_equal(item, limit, from_back);
+    }
+
     pub(super) fn as_ref(&self) -> BlockRef<'_> {
         BlockRef { packed: self.packed.as_ref(), long: self.long.as_deref() }
     }

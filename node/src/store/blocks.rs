@@ -196,8 +196,7 @@ impl Blocks {
             if equal == 0 {
                 continue;
             }
-            // A long item that is equal was the only one, and leaves an empty block.
-            self.edit(block, |items| *items = items.packed.without(item, left, from_back).into());
+            self.edit(block, |items| items.remove_equal(item, left, from_back));
             touched.push(block);
             left -= equal.min(left);
         }

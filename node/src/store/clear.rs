@@ -15,17 +15,19 @@ impl Keyspace {
     /// The range from `from` on in which about so many keys stand.
     #[must_use]
     pub fn piece(&self, from: HashPosition, count: usize) -> HashRange {
-        HashRange { from, until: self.scan(from, count).next.unwrap_or(HashPosition::END) }
+        HashRange { from, until: self.visit(from, count, |_| {}).unwrap_or(HashPosition::END) }
     }
 
     /// Removes the keys of a room that stand in a range; how many.
     pub fn clear_between(&mut self, room: u8, range: HashRange, garbage: &mut Garbage) -> usize {
         let (mut removed, mut at) = (0, Some(range.from));
         while let Some(from) = at.filter(|at| *at < range.until) {
-            let scanned = self.scan(from, AT_ONCE);
-            at = scanned.next;
-            let of_room = scanned.entries.iter().filter(|entry| database::split(entry.key()).0 == room);
-            let gone: Vec<Box<[u8]>> = of_room.map(|entry| entry.key().into()).collect();
+            let mut gone: Vec<Box<[u8]>> = Vec::new();
+            at = self.visit(from, AT_ONCE, |entry| {
+                if database::split(entry.key()).0 == room {
+                    gone.push(entry.key().into());
+                }
+            });
             for key in &gone {
                 let place = self.place(key);
                 removed += usize::from(range.contains(place.position) && self.remove(place, garbage));

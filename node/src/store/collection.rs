@@ -4,6 +4,7 @@
 //! Not here: each of them (`hash` and its neighbours), the bytes of effects (`replication::effect`).
 //! Next: a new kind is a variant of [`Kind`], [`Change`], `Value` and `ValueRef`; the compiler asks for the rest.
 
+use super::entry::Draft;
 use super::garbage::Garbage;
 use super::hash::{Hash, HashChange};
 use super::item::Item;
@@ -14,6 +15,7 @@ use super::set::{Set, SetChange};
 use super::sorted_set::{SortedSet, SortedSetChange};
 use super::source::Source;
 use super::value::{Value, ValueRef};
+use super::workbench;
 use super::xstream::StreamChange;
 
 /// What a member of a collection takes beside its state, bytes.
@@ -276,10 +278,12 @@ impl Keyspace {
     ) -> R {
         let (key, leaving) = (place.key, &mut self.leaving);
         let Some(slot) = self.table.find(place.position, key) else {
-            let mut value = kind.empty();
+            let mut value = workbench::lend_empty(kind);
             let result = edit(&mut Open { key, value: &mut value, leaving, is_changed: false });
-            if !value.is_over() {
-                self.put_value(place, value, None, garbage);
+            if value.is_over() {
+                workbench::put_back(value);
+            } else {
+                Draft::with_lent(key, value, None, self.second, |draft| self.write(place, draft, garbage));
             }
             return result;
         };

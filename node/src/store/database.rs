@@ -14,6 +14,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use korum_protocol::map::{DATABASES_MAX, DatabaseOrder};
+use smallvec::SmallVec;
 
 /// What a stored key begins with that tells its room.
 pub const MARK: u8 = 0xFF;
@@ -27,10 +28,26 @@ pub fn stored(room: u8, key: &[u8]) -> Cow<'_, [u8]> {
     if room == 0 && key.first() != Some(&MARK) {
         return Cow::Borrowed(key);
     }
-    let mut stored = Vec::with_capacity(key.len() + 2);
-    stored.extend([MARK, room]);
-    stored.extend_from_slice(key);
-    Cow::Owned(stored)
+    Cow::Owned([&[MARK, room], key].concat())
+}
+
+/// A stored key that tells its room; the usual ones take no allocation.
+pub type Marked = SmallVec<[u8; 96]>;
+
+/// A key behind the mark and its room.
+#[must_use]
+pub fn marked(room: u8, key: &[u8]) -> Marked {
+    let mut marked = Marked::with_capacity(key.len() + 2);
+    marked.extend_from_slice(&[MARK, room]);
+    marked.extend_from_slice(key);
+    marked
+}
+
+/// The stored form of a key in a database that has the room of its number, as all have unless they are swapped; `spare` holds
+/// it if need be. It is that only where [`Databases::is_presumed_rightly`].
+#[inline(always)]
+pub fn presumed<'k>(database: u8, key: &'k [u8], spare: &'k mut Option<Marked>) -> &'k [u8] {
+    if database == 0 { key } else { spare.insert(marked(database, key)) }
 }
 
 /// Room and key of a stored key.
@@ -76,6 +93,14 @@ impl Databases {
     #[inline]
     pub fn room(&self, database: u8) -> u8 {
         self.order.as_ref().map_or(database, |order| order.room(database))
+    }
+
+    /// Is a key of a database stored as it is [`presumed`]?
+    #[must_use]
+    #[inline]
+    pub fn is_presumed_rightly(&self, database: u8, presumed: &[u8]) -> bool {
+        self.room(database) == database
+            && (database != 0 || presumed.first().is_some_and(|&first| first != MARK))
     }
 
     /// The database of a room.

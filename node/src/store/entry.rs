@@ -23,6 +23,7 @@ use super::hash::Hash;
 use super::inline::{BYTES, Inline};
 use super::value::{StringValue, Value, ValueRef};
 use super::wide::{Far, Wide, WideValues};
+use super::workbench;
 
 /// Longest entry with its value, bytes: above this the share of the header that a wide one costs is small,
 /// and copying a whole entry to change it is not.
@@ -434,6 +435,21 @@ impl<'a> Draft<'a> {
             Some(short) => write(Draft::new(key, Content::Packed(short), deadline_ms, access)),
             None => write(Draft::wide(key, value, deadline_ms, access)),
         }
+    }
+
+    /// The same for one that the workbench has lent.
+    pub(super) fn with_lent(
+        key: &[u8],
+        value: Value,
+        deadline_ms: Option<u64>,
+        access: u32,
+        write: impl FnOnce(Draft<'_>),
+    ) {
+        let Some(short) = short(key, value.as_ref(), deadline_ms) else {
+            return write(Draft::wide(key, workbench::keep(value), deadline_ms, access));
+        };
+        write(Draft::new(key, Content::Packed(short), deadline_ms, access));
+        workbench::put_back(value);
     }
 
     /// Keeps the value elsewhere whatever it is.

@@ -359,6 +359,12 @@ impl Collection for Hash {
     }
 }
 
+impl From<Packed> for Hash {
+    fn from(items: Packed) -> Self {
+        Self { form: Form::Packed(items), deadlines: None }
+    }
+}
+
 impl Hash {
     /// An empty one that is kept so, as long as what comes into it allows.
     #[must_use]
@@ -447,6 +453,11 @@ impl Hash {
             self.view().all_items().for_each(|(field, value)| table.set(field, value));
             self.form = Form::Table(table);
         }
+    }
+
+    /// Where its items are, while they are packed.
+    pub(super) fn buffer_mut(&mut self) -> Option<&mut Vec<u8>> {
+        if let Form::Packed(packed) = &mut self.form { Some(packed.buffer_mut()) } else { None }
     }
 
     /// What it holds on the heap, itself included, bytes.

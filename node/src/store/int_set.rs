@@ -4,6 +4,7 @@
 //! Not here: when a set is one (`set`).
 
 use super::gather::Mover;
+use super::workbench::trim;
 
 /// Integers of 2, 4 or 8 bytes each, little-endian, ascending.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -14,7 +15,7 @@ pub struct IntSet {
 
 impl Default for IntSet {
     fn default() -> Self {
-        Self { bytes: Vec::new(), width: 2 }
+        IntSetRef::EMPTY.to_int_set()
     }
 }
 
@@ -37,6 +38,9 @@ pub struct IntSetRef<'a> {
 }
 
 impl<'a> IntSetRef<'a> {
+    /// No integers.
+    pub const EMPTY: Self = Self { bytes: &[], width: 2 };
+
     /// Integers of `width` bytes each, as [`Self::bytes`] gives them.
     #[must_use]
     pub fn new(bytes: &'a [u8], width: usize) -> Self {
@@ -109,6 +113,12 @@ impl<'a> IntSetRef<'a> {
     pub fn to_int_set(self) -> IntSet {
         IntSet { bytes: self.bytes.to_vec(), width: self.width }
     }
+
+    /// The same in the room of this buffer.
+    pub(super) fn copy_into(self, mut bytes: Vec<u8>) -> IntSet {
+        self.bytes.clone_into(&mut bytes);
+        IntSet { bytes, width: self.width }
+    }
 }
 
 impl IntSet {
@@ -116,6 +126,11 @@ impl IntSet {
     #[must_use]
     pub fn as_ref(&self) -> IntSetRef<'_> {
         IntSetRef { bytes: &self.bytes, width: self.width }
+    }
+
+    /// Its bytes, to be moved into other room.
+    pub(super) fn buffer_mut(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
     }
 
     /// Moves its allocation, if that is scattered.
@@ -141,16 +156,20 @@ impl IntSet {
     pub fn remove(&mut self, number: i64) -> bool {
         let Ok(index) = self.as_ref().search(number) else { return false };
         self.bytes.drain(index * self.width..(index + 1) * self.width);
-        if self.bytes.capacity() > 2 * self.bytes.len().max(32) {
-            self.bytes.shrink_to_fit();
-        }
+        trim(&mut self.bytes);
         true
     }
 
     fn widen(&mut self, width: usize) {
-        let mut bytes = Vec::with_capacity((self.as_ref().len() + 1) * width);
-        self.as_ref().iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()[..width]));
-        *self = Self { bytes, width };
+        let len = self.as_ref().len();
+        self.bytes.reserve_exact((len + 1) * width - self.bytes.len());
+        self.bytes.resize(len * width, 0);
+        // From the end, so that none is overwritten before it has moved.
+        for index in (0..len).rev() {
+            let number = self.as_ref().get(index).expect("it is below the length");
+            self.bytes[index * width..][..width].copy_from_slice(&number.to_le_bytes()[..width]);
+        }
+        self.width = width;
     }
 
     /// What it holds on the heap, bytes.

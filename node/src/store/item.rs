@@ -8,6 +8,7 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 use korum_protocol::rope::HELD_BYTES_MIN;
+use smallvec::SmallVec;
 
 /// A string in a collection, borrowed. Two are equal if their bytes are.
 #[derive(Clone, Copy)]
@@ -77,5 +78,34 @@ impl Deref for Item<'_> {
     #[inline]
     fn deref(&self) -> &[u8] {
         self.bytes()
+    }
+}
+
+/// An item that outlasts its removal. A short one takes no allocation, and one that is held is not copied.
+#[derive(Debug)]
+pub enum OwnedItem {
+    /// A copy; members of small sets fit in place.
+    Plain(SmallVec<[u8; 64]>),
+    /// Shared with where it was.
+    Held(Bytes),
+}
+
+impl OwnedItem {
+    /// It, borrowed.
+    #[must_use]
+    pub fn item(&self) -> Item<'_> {
+        match self {
+            Self::Plain(bytes) => Item::Plain(bytes),
+            Self::Held(bytes) => Item::Held(bytes),
+        }
+    }
+}
+
+impl From<Item<'_>> for OwnedItem {
+    fn from(item: Item<'_>) -> Self {
+        match item {
+            Item::Plain(bytes) if !item.is_long() => Self::Plain(SmallVec::from_slice(bytes)),
+            _ => Self::Held(item.to_bytes()),
+        }
     }
 }

@@ -290,7 +290,7 @@ impl Keyspace {
     }
 
     #[inline(always)]
-    fn write(&mut self, place: Place<'_>, mut draft: Draft<'_>, garbage: &mut Garbage) {
+    pub(super) fn write(&mut self, place: Place<'_>, mut draft: Draft<'_>, garbage: &mut Garbage) {
         let (room, new) = (database::split(place.key).0, draft.deadline_ms);
         let Some(slot) = self.table.find(place.position, place.key) else {
             self.counts.add(room);

@@ -10,6 +10,7 @@ use super::gather::{Mover, Pieces};
 use super::item::Item;
 use super::packed::{Packed, PackedRef, item_bytes};
 use super::value::ValueRef;
+use super::workbench;
 
 /// A row of blocks becomes one block again when its items take no more than this, bytes: half of a block, so that a
 /// list does not go to and fro.
@@ -212,6 +213,12 @@ impl Collection for List {
     }
 }
 
+impl From<Packed> for List {
+    fn from(items: Packed) -> Self {
+        Self(Form::Packed(items))
+    }
+}
+
 impl List {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &ListChange<'_>) {
@@ -229,7 +236,7 @@ impl List {
                 Form::Blocks(blocks) => blocks.pop_back(count),
             },
             ListChange::RemoveEqual { item, limit, from_back } => match &mut self.0 {
-                Form::Packed(packed) => *packed = packed.without(item, limit, from_back),
+                Form::Packed(packed) => packed.remove_equal(item, limit, from_back),
                 Form::Blocks(blocks) => blocks.remove_equal(item, limit, from_back),
             },
         }
@@ -261,6 +268,7 @@ impl List {
     /// The blocks, which it becomes if it is packed.
     fn blocks_mut(&mut self) -> &mut Blocks {
         if let Form::Packed(packed) = &mut self.0 {
+            workbench::keep_buffer(packed.buffer_mut());
             self.0 = Form::Blocks(Box::new(Blocks::from(std::mem::take(packed))));
         }
         match &mut self.0 {
@@ -273,6 +281,11 @@ impl List {
         if let Form::Blocks(blocks) = &self.0 {
             self.0 = Form::Packed(blocks.to_packed());
         }
+    }
+
+    /// Where its items are, while they are packed.
+    pub(super) fn buffer_mut(&mut self) -> Option<&mut Vec<u8>> {
+        if let Form::Packed(packed) = &mut self.0 { Some(packed.buffer_mut()) } else { None }
     }
 
     /// What it holds on the heap, itself included, bytes.

@@ -12,6 +12,7 @@ use std::ops::Range;
 use super::allocator::fitting;
 use super::equal::are_equal;
 use super::gather::Mover;
+use super::workbench::trim;
 
 /// A sequence of byte strings. Equal if the items are.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -77,6 +78,9 @@ fn measure<'a>(bytes: impl Iterator<Item = &'a u8>) -> (usize, usize) {
 }
 
 impl<'a> PackedRef<'a> {
+    /// No items.
+    pub const EMPTY: Self = Self { bytes: &[], len: 0 };
+
     /// `len` items, whose bytes are these.
     #[must_use]
     pub fn new(bytes: &'a [u8], len: usize) -> Self {
@@ -132,6 +136,12 @@ impl<'a> PackedRef<'a> {
         Packed { bytes: self.bytes.to_vec(), len: self.len }
     }
 
+    /// The same in the room of this buffer.
+    pub(super) fn copy_into(self, mut bytes: Vec<u8>) -> Packed {
+        self.bytes.clone_into(&mut bytes);
+        Packed { bytes, len: self.len }
+    }
+
     /// Where the item with this index begins, and its content.
     fn place(self, index: usize) -> Option<(usize, Range<usize>)> {
         if index >= self.len() {
@@ -176,6 +186,11 @@ impl Packed {
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
         self.bytes.capacity()
+    }
+
+    /// Its bytes, to be moved into other room.
+    pub(super) fn buffer_mut(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
     }
 
     /// Moves its allocation, if that is scattered.
@@ -246,17 +261,26 @@ impl Packed {
         rest
     }
 
-    /// The items without those that are equal to `item`, at most `limit` of them: the first ones, or the last ones.
-    #[must_use]
-    pub fn without(&self, item: &[u8], limit: usize, from_back: bool) -> Self {
-        let equal = self.iter().filter(|found| *found == item).count();
-        let first = if from_back { equal.saturating_sub(limit) } else { 0 };
-        let mut seen = 0..;
-        self.iter()
-            .filter(|found| {
-                *found != item || seen.next().is_some_and(|index| index < first || index - first >= limit)
-            })
-            .collect()
+    /// Removes the items that are equal to `item`, at most `limit` of them: the first ones, or the last ones.
+    pub fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
+        let equal = || self.iter().filter(|found| are_equal(found, item)).count();
+        let first = if from_back { equal().saturating_sub(limit) } else { 0 };
+        let (gone, mut seen) = (first..first.saturating_add(limit), 0);
+        let (mut from, mut to) = (0, 0);
+        while seen < gone.end && from < self.bytes.len() {
+            let found = PackedRef::new(&self.bytes[from..], 1).iter().next().expect("an item begins there");
+            let (is_equal, bytes) = (are_equal(found, item), item_bytes(found.len()));
+            if is_equal && gone.contains(&seen) {
+                self.len -= 1;
+            } else {
+                if to < from {
+                    self.bytes.copy_within(from..from + bytes, to);
+                }
+                to += bytes;
+            }
+            (from, seen) = (from + bytes, seen + usize::from(is_equal));
+        }
+        self.splice(to, from - to, 0);
     }
 
     /// Appends all items of `other`.
@@ -279,9 +303,7 @@ impl Packed {
         } else {
             self.bytes.copy_within(at + old..end, at + new);
             self.bytes.truncate(total);
-            if self.bytes.capacity() > 2 * total.max(32) {
-                self.bytes.shrink_to(total);
-            }
+            trim(&mut self.bytes);
         }
     }
 }

@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 
 use korum_protocol::map::PartitionId;
 
+use super::database::presumed;
 use super::keyspace::{KEYSPACE_WRITTEN_BYTES, Keyspace};
 use super::line::Line;
 use super::near;
@@ -117,6 +118,13 @@ impl Store {
     #[inline]
     pub fn position(&self, key: &[u8]) -> HashPosition {
         HashPosition::of(self.seed, key)
+    }
+
+    /// The same for a key of a database, as it is [`presumed`] to be stored.
+    #[must_use]
+    #[inline]
+    pub fn presumed_position(&self, database: u8, key: &[u8]) -> HashPosition {
+        self.position(presumed(database, key, &mut None))
     }
 
     /// What the order of keys depends on.

@@ -6,7 +6,7 @@
 use korum_protocol::placement::hash::sm;
 
 use super::collection::{Change, Kind, Open};
-use super::member::Member;
+use super::item::OwnedItem;
 use super::score::Score;
 use super::set::{Set, SetChange};
 use super::sorted_set::{SortedSet, SortedSetChange};
@@ -37,7 +37,7 @@ pub enum Pick {
 #[derive(Debug)]
 pub struct Picked {
     /// The member.
-    pub member: Member,
+    pub member: OwnedItem,
     /// Its score, if it is of a sorted set.
     pub score: Option<Score>,
 }
@@ -129,7 +129,7 @@ mod tests {
                 }
                 let picks = Picks { pick: Pick::Drawn(7), count: 4 };
                 picks.remove(open, |picked, _| {
-                    found.push(String::from_utf8_lossy(&picked.member).into_owned())
+                    found.push(String::from_utf8_lossy(&picked.member.item()).into_owned())
                 });
             });
             assert_eq!(found.join(" "), expected);

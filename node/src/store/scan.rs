@@ -1,4 +1,4 @@
-//! Walking the keys in hash order, a bounded piece at a time.
+//! Walking the keys in bounded pieces, which follow each other in hash order.
 //!
 //! For: `SCAN`, `KEYS`, `CLUSTER GETKEYSINSLOT`.
 //! A key that is there throughout a full walk is seen at least once, whatever splits and merges happen.
@@ -21,26 +21,41 @@ impl Keyspace {
     #[must_use]
     pub fn scan(&self, from: HashPosition, count: usize) -> Scanned<'_> {
         let mut entries = Vec::new();
-        let mut at = from;
-        while let Some((range, _)) = self.table.segment(at) {
-            let mut found = self.sorted(at);
-            let missing = count.max(1) - entries.len();
-            if found.len() > missing {
-                let cut = found[missing].0;
-                // Entries of one position are never parted.
-                let cut = if found[missing - 1].0 == cut { cut.next() } else { cut };
-                found.truncate(found.partition_point(|(position, _)| *position < cut));
-                entries.extend(found.into_iter().map(|(_, entry)| entry));
-                return Scanned { entries, next: (cut < HashPosition::END).then_some(cut) };
-            }
-            entries.extend(found.into_iter().map(|(_, entry)| entry));
-            at = range.until;
-            if entries.len() >= count.max(1) {
-                break;
-            }
-        }
-        let next = (at < HashPosition::END && !self.is_empty()).then_some(at);
+        let next = self.visit(from, count, |entry| entries.push(entry));
+        entries.sort_by_cached_key(|entry| (self.hash_position(entry.key()), entry.key()));
         Scanned { entries, next }
+    }
+
+    /// Shows the same entries in any order, which spares sorting them, and hashing those of whole segments. Where to go on.
+    pub fn visit<'a>(
+        &'a self,
+        from: HashPosition,
+        count: usize,
+        mut see: impl FnMut(EntryRef<'a>),
+    ) -> Option<HashPosition> {
+        let (mut at, mut missing) = (from, count.max(1));
+        while missing > 0
+            && let Some((range, segment)) = self.table.segment(at)
+        {
+            if at == range.from && segment.len() <= missing {
+                segment.fetch_entries();
+                segment.iter().for_each(&mut see);
+                (at, missing) = (range.until, missing - segment.len());
+                continue;
+            }
+            let mut found = self.rest_of_segment(at);
+            at = range.until;
+            if found.len() > missing {
+                // Entries of one position are never parted.
+                let (_, (last, _), _) =
+                    found.select_nth_unstable_by_key(missing - 1, |(position, _)| *position);
+                at = last.next();
+                found.retain(|(position, _)| *position < at);
+            }
+            missing = missing.saturating_sub(found.len());
+            found.into_iter().for_each(|(_, entry)| see(entry));
+        }
+        (at < HashPosition::END && !self.is_empty()).then_some(at)
     }
 
     /// The entries at one position, expired ones included.
@@ -50,12 +65,18 @@ impl Keyspace {
 
     /// The entries of the segment of `from`, from there on, by position.
     pub(super) fn sorted(&self, from: HashPosition) -> Vec<(HashPosition, EntryRef<'_>)> {
+        let mut found = self.rest_of_segment(from);
+        found.sort_unstable_by(|(a, x), (b, y)| a.cmp(b).then_with(|| x.key().cmp(y.key())));
+        found
+    }
+
+    /// The same in any order.
+    fn rest_of_segment(&self, from: HashPosition) -> Vec<(HashPosition, EntryRef<'_>)> {
         let Some((_, segment)) = self.table.segment(from) else { return Vec::new() };
         segment.fetch_entries();
         let mut found = Vec::with_capacity(segment.len());
         let all = segment.iter().map(|entry| (self.hash_position(entry.key()), entry));
         found.extend(all.filter(|(position, _)| *position >= from));
-        found.sort_unstable_by(|(a, x), (b, y)| a.cmp(b).then_with(|| x.key().cmp(y.key())));
         found
     }
 }

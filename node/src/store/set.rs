@@ -11,7 +11,7 @@ use super::collection::{Collection, Scan};
 use super::gather::{Mover, Pieces};
 use super::int_set::{IntSet, IntSetRef};
 use super::integer;
-use super::item::Item;
+use super::item::{Item, OwnedItem};
 use super::member::Member;
 use super::members::Members;
 use super::packed::{Packed, PackedRef};
@@ -99,6 +99,16 @@ pub enum SmallSet<'a> {
     Packed(PackedRef<'a>),
 }
 
+impl SmallSet<'_> {
+    /// An owned copy, in the room of this buffer.
+    pub(super) fn copy_into(self, buffer: Vec<u8>) -> Set {
+        Set(match self {
+            Self::Integers(integers) => Form::Integers(integers.copy_into(buffer)),
+            Self::Packed(packed) => Form::Packed(packed.copy_into(buffer)),
+        })
+    }
+}
+
 impl<'a> From<SmallSet<'a>> for SetRef<'a> {
     fn from(small: SmallSet<'a>) -> Self {
         Self(match small {
@@ -176,7 +186,7 @@ impl<'a> SetRef<'a> {
     pub fn has(self, member: StringRef<'_>) -> bool {
         match (self.0, member) {
             (FormRef::Integers(integers), StringRef::Integer(number)) => integers.contains(number),
-            _ => self.contains(&member.bytes()),
+            _ => self.contains(member.spelled(&mut [0; 20])),
         }
     }
 
@@ -192,9 +202,10 @@ impl<'a> SetRef<'a> {
 
     /// The same, to be kept; a long one is not copied.
     #[must_use]
-    pub fn member_at(self, index: usize) -> Option<Member> {
-        let copy = || self.nth(index).map(|member| Item::Plain(&member.bytes()).into());
-        self.table_item(index).map(Member::from).or_else(copy)
+    pub fn member_at(self, index: usize) -> Option<OwnedItem> {
+        self.table_item(index)
+            .map(OwnedItem::from)
+            .or_else(|| Some(Item::Plain(self.nth(index)?.spelled(&mut [0; 20])).into()))
     }
 
     /// The member of a table with this index, held if it is long.
@@ -330,7 +341,9 @@ impl Set {
                     && member.len() <= PACKED_MEMBER_BYTES_MAX =>
                 {
                     let texts: Vec<_> = integers.as_ref().iter().map(|number| number.to_string()).collect();
-                    self.0 = Form::Packed(texts.iter().map(|text| text.as_bytes()).collect());
+                    let mut packed = PackedRef::EMPTY.copy_into(std::mem::take(integers.buffer_mut()));
+                    texts.iter().for_each(|text| packed.push(text.as_bytes()));
+                    self.0 = Form::Packed(packed);
                 }
                 None => self.unpack(),
             }
@@ -371,6 +384,15 @@ impl Set {
             let mut table = Box::<Table>::default();
             self.view().iter().for_each(|member| table.add(Item::Plain(&member.bytes())));
             self.0 = Form::Table(table);
+        }
+    }
+
+    /// Where its members are, while it is small.
+    pub(super) fn buffer_mut(&mut self) -> Option<&mut Vec<u8>> {
+        match &mut self.0 {
+            Form::Integers(integers) => Some(integers.buffer_mut()),
+            Form::Packed(packed) => Some(packed.buffer_mut()),
+            Form::Table(_) => None,
         }
     }
 

@@ -372,6 +372,12 @@ impl Collection for SortedSet {
     }
 }
 
+impl From<Packed> for SortedSet {
+    fn from(items: Packed) -> Self {
+        Self(Form::Packed(items))
+    }
+}
+
 impl SortedSet {
     /// An empty one that is kept so, as long as what comes into it allows.
     #[must_use]
@@ -438,6 +444,11 @@ impl SortedSet {
         let mut table = Box::<Table>::default();
         self.view().iter().for_each(|(member, score)| table.put(member.into(), score));
         self.0 = Form::Table(table);
+    }
+
+    /// Where its items are, while they are packed.
+    pub(super) fn buffer_mut(&mut self) -> Option<&mut Vec<u8>> {
+        if let Form::Packed(packed) = &mut self.0 { Some(packed.buffer_mut()) } else { None }
     }
 
     /// What it holds on the heap, itself included, bytes.

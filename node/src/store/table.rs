@@ -19,6 +19,7 @@ use super::near;
 use super::position::{HashPosition, HashRange};
 use super::segment::{DEPTH_MAX, MERGE_BYTES_MAX, MERGE_ENTRIES_MAX, Segment};
 use super::value::Value;
+use super::workbench;
 
 /// Where an entry is, until the next insertion or removal.
 #[derive(Clone, Copy, Debug)]
@@ -274,12 +275,15 @@ impl Table {
         if let Some(number) = entry.wide_number() {
             return self.on(slot.segment, |segment| segment.change(slot.bucket, number, change)).0;
         }
-        let (mut value, deadline_ms, access) = (entry.to_value(), entry.deadline_ms(), entry.access());
+        let (mut value, deadline_ms, access) =
+            (workbench::lend(entry.value()), entry.deadline_ms(), entry.access());
         let (result, is_to_be_written) = change(&mut value);
         if is_to_be_written {
-            Draft::with(place.key, value, deadline_ms, access, |draft| {
+            Draft::with_lent(place.key, value, deadline_ms, access, |draft| {
                 self.rewrite(place.position, slot, Draft { is_roomy: true, ..draft });
             });
+        } else {
+            workbench::put_back(value);
         }
         result
     }

@@ -301,6 +301,15 @@ impl<'a> StringRef<'a> {
         }
     }
 
+    /// The same, where that of an integer is written into `digits`.
+    #[must_use]
+    pub fn spelled(self, digits: &'a mut [u8; 20]) -> &'a [u8] {
+        match self {
+            Self::Integer(number) => decimal(number, digits),
+            Self::Bytes(bytes) | Self::Raw(bytes) => bytes,
+        }
+    }
+
     /// The integer that it is or spells.
     #[must_use]
     pub fn integer(self) -> Option<i64> {

@@ -9,8 +9,8 @@ use super::patterns::Access;
 use super::rules::Rules;
 use super::selector::Selector;
 use crate::command::keys::keys_with_flags;
-use crate::command::{CommandId, CommandSpec, Flags, KeyFlags, key_positions};
-use crate::resp::Args;
+use crate::command::{CommandId, CommandSpec, Flags, KeyFlags, key_positions, lookup};
+use crate::resp::{Args, Short};
 
 /// What is forbidden; of several selectors, what the one says that comes nearest to allowing the request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -66,6 +66,10 @@ impl Rules {
         if self.allow_everything() {
             return Ok(());
         }
+        // The usual user lacks some commands, and no key.
+        if self.root.keys.are_all() && self.root.check(spec, args, &[]).is_ok() {
+            return Ok(());
+        }
         let keys = keys(spec, args);
         let mut denial = Denial::Command;
         for selector in std::iter::once(&self.root).chain(&self.selectors) {
@@ -75,6 +79,16 @@ impl Rules {
             }
         }
         Err(denial)
+    }
+
+    /// Would [`Self::check`] allow this request?
+    #[must_use]
+    pub fn allow_short(&self, request: &Short<'_>) -> bool {
+        let Some(spec) = lookup(request.name().as_bytes()) else { return false };
+        let access = Access { reads: request.value.is_none(), writes: request.value.is_some() };
+        std::iter::once(&self.root).chain(&self.selectors).any(|selector| {
+            selector.commands.allow(spec, Some(request.key)) && selector.keys.allow(request.key, access)
+        })
     }
 
     /// Is the command allowed with any keys at all? For a request of which only the name has come.
@@ -107,13 +121,13 @@ impl Selector {
 
 /// The keys of a request and what happens to each. Where the specifications do not name one that the command is routed
 /// by, anything may happen to it. None where they cannot be found: such a command runs on no keys.
-fn keys(spec: &CommandSpec, args: &Args<'_>) -> Vec<(usize, Access)> {
+fn keys(spec: &CommandSpec, args: &Args<'_>) -> SmallVec<[(usize, Access); 4]> {
     if spec.flags.contains(Flags::PUBSUB) {
-        return Vec::new();
+        return SmallVec::new();
     }
     let known = keys_with_flags(spec, args).unwrap_or_default();
     let known = known.into_iter().filter(|(_, flags)| !flags.contains(KeyFlags::NOT_KEY));
-    let mut keys: Vec<_> = known.map(|(at, flags)| (at, Access::of(flags))).collect();
+    let mut keys: SmallVec<_> = known.map(|(at, flags)| (at, Access::of(flags))).collect();
     let mut named: SmallVec<[usize; 8]> = keys.iter().map(|(at, _)| *at).collect();
     named.sort_unstable();
     let routed = key_positions(spec, args).into_iter().flatten();
@@ -140,5 +154,32 @@ fn channels(spec: &CommandSpec, args: &Args<'_>) -> Option<(std::ops::Range<usiz
         CommandId::Subscribe | CommandId::SSubscribe => Some((1..args.len(), false)),
         CommandId::PSubscribe => Some((1..args.len(), true)),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use proptest::prelude::*;
+    use proptest::sample::{select, subsequence};
+
+    use super::*;
+    use crate::command::resolve;
+    use crate::resp::{RequestParser, encode_request};
+
+    proptest! {
+        #[test]
+        fn short_requests_are_allowed_as_any_others(
+            words in subsequence(vec!["%R~a*", "%W~*b", "~c", "+@read", "+set|ab", "+setex", "-mget", "(~* +set)", "(%R~b +get)"], 0..9),
+            line in select(vec!["GET k", "MGET k", "SET k get", "SET k v EX 5", "SETEX k 5 v"]),
+            key in select(vec!["a", "ab", "b", "c", "d"]),
+        ) {
+            let (mut rules, mut bytes, mut parser) = (Rules::default(), BytesMut::new(), RequestParser::default());
+            words.iter().for_each(|word| rules.change(word).unwrap());
+            encode_request(&line.replace('k', key).split(' ').collect::<Vec<_>>(), &mut bytes);
+            let args = parser.whole(&bytes).unwrap();
+            let is_allowed = rules.check(resolve(&args).unwrap(), &args).is_ok();
+            prop_assert_eq!(rules.allow_short(&Short::read(&bytes).unwrap()), is_allowed);
+        }
     }
 }

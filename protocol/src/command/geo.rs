@@ -3,7 +3,7 @@
 //! For: the facts of the family, as data.
 //! Not here: parsing options and executing: the node's `command` does both.
 
-use super::keys::KeysError;
+use super::keys::{Found, KeysError};
 use super::{CommandSpec, KeyFlags, KeySpec};
 use crate::resp::Args;
 
@@ -29,8 +29,8 @@ const STORE_BY_MEMBER: KeySpec = overwrite_after("STORE", 5);
 const STORE_DISTANCES_BY_MEMBER: KeySpec = overwrite_after("STOREDIST", 5);
 
 /// The set, and the destination: the last one that is named.
-fn keys_of_radius(_: &CommandSpec, args: &Args<'_>) -> Result<Vec<usize>, KeysError> {
-    let mut keys = vec![1];
+fn keys_of_radius(_: &CommandSpec, args: &Args<'_>) -> Result<Found, KeysError> {
+    let mut keys = Found::from_slice(&[1]);
     let mut at = 5;
     while at + 1 < args.len() {
         if ["store", "storedist"].iter().any(|word| args[at].eq_ignore_ascii_case(word.as_bytes())) {

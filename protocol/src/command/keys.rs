@@ -3,12 +3,17 @@
 //! For: routing and access rules, which must find the keys of any command.
 //! Not here: what happens to a key (`KeySpec` says it), slots (`placement`).
 
+use smallvec::SmallVec;
+
 use super::{CommandId, CommandSpec, Flags, KeyFlags, KeyForm, KeySpec};
 use crate::resp::Args;
 use crate::resp::number::integer;
 
+/// Indices of keys; a few take no allocation.
+pub type Found = SmallVec<[usize; 4]>;
+
 /// Finds the keys of a command whose specifications do not say where all of them stand.
-pub type FindKeys = fn(&CommandSpec, &Args<'_>) -> Result<Vec<usize>, KeysError>;
+pub type FindKeys = fn(&CommandSpec, &Args<'_>) -> Result<Found, KeysError>;
 
 /// Why the keys cannot be found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -25,7 +30,7 @@ pub struct KeyPositions(Positions);
 #[derive(Clone, Debug)]
 enum Positions {
     Fixed { next: usize, last: usize, step: usize },
-    Found(std::vec::IntoIter<usize>),
+    Found(<Found as IntoIterator>::IntoIter),
 }
 
 impl Iterator for KeyPositions {
@@ -70,8 +75,8 @@ pub fn key_positions(spec: &CommandSpec, args: &Args<'_>) -> Result<KeyPositions
 ///
 /// # Errors
 /// [`KeysError::Invalid`] when a number of keys is none, or more than there are arguments.
-pub fn found(spec: &CommandSpec, args: &Args<'_>) -> Result<Vec<usize>, KeysError> {
-    let mut found = Vec::new();
+pub fn found(spec: &CommandSpec, args: &Args<'_>) -> Result<Found, KeysError> {
+    let mut found = Found::new();
     for key in spec.keys {
         find(key, args, &mut found)?;
     }
@@ -82,8 +87,11 @@ pub fn found(spec: &CommandSpec, args: &Args<'_>) -> Result<Vec<usize>, KeysErro
 ///
 /// # Errors
 /// As there.
-pub fn keys_with_flags(spec: &CommandSpec, args: &Args<'_>) -> Result<Vec<(usize, KeyFlags)>, KeysError> {
-    let mut with_flags = Vec::new();
+pub fn keys_with_flags(
+    spec: &CommandSpec,
+    args: &Args<'_>,
+) -> Result<SmallVec<[(usize, KeyFlags); 4]>, KeysError> {
+    let mut with_flags = SmallVec::new();
     if let Some(find_keys) = spec.find_keys {
         // One that is read, and those to which the outcome goes.
         let of = |nth: usize| if nth == 0 { spec.keys.first() } else { spec.keys.last() };
@@ -92,7 +100,7 @@ pub fn keys_with_flags(spec: &CommandSpec, args: &Args<'_>) -> Result<Vec<(usize
         return Ok(with_flags);
     }
     for key in spec.keys {
-        let mut found = Vec::new();
+        let mut found = Found::new();
         find(key, args, &mut found)?;
         let flags =
             if key.flags.contains(KeyFlags::VARIABLE_FLAGS) { varying(spec, args) } else { key.flags };
@@ -131,7 +139,7 @@ fn varying(spec: &CommandSpec, args: &Args<'_>) -> KeyFlags {
 }
 
 /// Appends the keys that one specification names.
-fn find(key: &KeySpec, args: &Args<'_>, found: &mut Vec<usize>) -> Result<(), KeysError> {
+fn find(key: &KeySpec, args: &Args<'_>, found: &mut Found) -> Result<(), KeysError> {
     match key.form {
         KeyForm::Range => {
             let last = if key.last < 0 {
@@ -161,7 +169,7 @@ fn find(key: &KeySpec, args: &Args<'_>, found: &mut Vec<usize>) -> Result<(), Ke
 ///
 /// # Errors
 /// Never.
-pub fn of_sort(_: &CommandSpec, args: &Args<'_>) -> Result<Vec<usize>, KeysError> {
+pub fn of_sort(_: &CommandSpec, args: &Args<'_>) -> Result<Found, KeysError> {
     let (mut target, mut index) = (None, 2);
     while let Some(word) = args.get(index) {
         let is = |name: &[u8]| word.eq_ignore_ascii_case(name);

@@ -106,8 +106,13 @@ impl<'a> ReplyWriter<'a> {
     fn line(&mut self, kind: u8, text: &[u8]) {
         self.out.reserve(text.len() + 3);
         self.out.put_u8(kind);
+        let start = self.out.len();
+        self.out.extend_from_slice(text);
         // A line must not end early: what a caller put into it cannot forge a second reply.
-        self.out.extend(text.iter().map(|&byte| if byte == b'\r' || byte == b'\n' { b' ' } else { byte }));
+        self.out[start..]
+            .iter_mut()
+            .filter(|byte| matches!(byte, b'\r' | b'\n'))
+            .for_each(|byte| *byte = b' ');
         self.out.put_slice(b"\r\n");
     }
 
@@ -150,12 +155,7 @@ impl<'a> ReplyWriter<'a> {
         let Some(held) = self.held.as_mut().filter(|_| string.len() >= HELD_BYTES_MIN) else {
             return self.bulk(string);
         };
-        let mut digits = [0u8; 20];
-        let text = decimal(string.len() as i64, &mut digits);
-        self.out.reserve(text.len() + 5);
-        self.out.put_u8(b'$');
-        self.out.put_slice(text);
-        self.out.put_slice(b"\r\n");
+        encode_header(b'$', string.len(), self.out);
         held.push(self.out.len(), string.clone());
         self.out.put_slice(b"\r\n");
     }

@@ -5,6 +5,11 @@
 
 use std::ops::Range;
 
+use smallvec::SmallVec;
+
+/// The bytes that an integer touches.
+pub type Window = SmallVec<[u8; 16]>;
+
 /// Bytes that are compared at once.
 const PIECE_BYTES: usize = 256;
 
@@ -77,12 +82,12 @@ impl Bits<'_> {
 
     /// The bytes that hold `width` bits from `offset` on, with the lowest bits of `number` in their place.
     #[must_use]
-    pub fn with_integer(self, offset: usize, width: u32, number: u64) -> Vec<u8> {
+    pub fn with_integer(self, offset: usize, width: u32, number: u64) -> Window {
         let shift = 128 - (offset % 8) as u32 - width;
         let all = u128::from(u64::MAX >> (64 - width));
         let window = self.window(offset) & !(all << shift) | (u128::from(number) & all) << shift;
         let bytes = (offset % 8 + width as usize).div_ceil(8);
-        window.to_be_bytes()[..bytes].to_vec()
+        Window::from_buf_and_len(window.to_be_bytes(), bytes)
     }
 }
 

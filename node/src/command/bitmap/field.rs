@@ -4,8 +4,9 @@
 //! Not here: reading and writing bits (`bits`).
 
 use korum_protocol::resp::Args;
+use smallvec::SmallVec;
 
-use super::bits::Bits;
+use super::bits::{Bits, Window};
 use super::{bit_offset, is_short, make_room, overwrite, seen};
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
@@ -46,7 +47,7 @@ struct Step {
 
 impl Step {
     /// The answer, and the bytes to be written from the one that holds the offset on.
-    fn run(&self, bytes: &[u8]) -> (Option<i64>, Option<Vec<u8>>) {
+    fn run(&self, bytes: &[u8]) -> (Option<i64>, Option<Window>) {
         let Self { what, kind, offset, overflow } = *self;
         let old = kind.number(Bits(bytes).integer(offset, kind.width));
         let (new, answer) = match what {
@@ -110,8 +111,8 @@ impl Type {
 }
 
 /// Reads all steps.
-fn parse(args: &Args<'_>) -> Result<Vec<Step>, Stop> {
-    let (mut steps, mut overflow, mut index) = (Vec::new(), Overflow::Wrap, 2);
+fn parse(args: &Args<'_>) -> Result<SmallVec<[Step; 4]>, Stop> {
+    let (mut steps, mut overflow, mut index) = (SmallVec::new(), Overflow::Wrap, 2);
     while let Some(word) = args.get(index) {
         let left = args.len() - index - 1;
         if is(word, "overflow") && left >= 1 {

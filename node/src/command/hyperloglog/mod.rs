@@ -3,6 +3,8 @@
 //! For: `PFADD`, `PFCOUNT`, `PFMERGE` and what looks inside.
 //! Next: `sketch` for the bytes, `estimate` for hashing and counting.
 
+use std::borrow::Cow;
+
 use super::args::is;
 use super::{Call, Stop, WRONG_TYPE};
 use crate::store::keyspace::{Place, seconds};
@@ -79,8 +81,8 @@ pub fn pfadd(call: &mut Call<'_>) {
             found => {
                 let is_new = found.is_none();
                 let (mut bytes, deadline) = match found {
-                    Some((bytes, deadline)) => (bytes.to_vec(), deadline),
-                    None => (sketch::empty(), None),
+                    Some((bytes, deadline)) => (Cow::Borrowed(bytes), deadline),
+                    None => (sketch::empty().into(), None),
                 };
                 let mut changed = is_new;
                 let mut outcome = Ok(());
@@ -95,6 +97,7 @@ pub fn pfadd(call: &mut Call<'_>) {
                     }
                 }
                 if changed {
+                    let mut bytes = bytes.into_owned();
                     sketch::forget_count(&mut bytes);
                     put(call, place, bytes, deadline);
                 }
@@ -188,11 +191,12 @@ pub fn pfmerge(call: &mut Call<'_>) {
         if is_dense {
             sketch::make_dense(&mut target)?;
         }
+        sketch::forget_count(&mut target);
+        let mut target = Cow::from(target);
         for (index, register) in registers.iter().enumerate().filter(|(_, register)| register.value > 0) {
             sketch::raise(&mut target, index, register.value)?;
         }
-        sketch::forget_count(&mut target);
-        put(call, place, target, deadline);
+        put(call, place, target.into_owned(), deadline);
         call.notify(Classes::STRING, "pfadd", place);
         call.reply.ok();
         Ok(())

@@ -12,6 +12,12 @@
 //!          | 1vvvvvll                  l+1 registers that are v+1
 //! ```
 
+use std::borrow::Cow;
+
+use smallvec::SmallVec;
+
+use crate::store::allocator::fitting;
+
 /// Number of registers.
 pub const REGISTERS: usize = 1 << 14;
 /// Bytes before the registers.
@@ -47,6 +53,9 @@ pub struct Run {
     pub bytes: usize,
 }
 
+/// The bytes of the runs that take the place of one.
+type Runs = SmallVec<[u8; 8]>;
+
 impl Run {
     fn take(bytes: &[u8]) -> Option<Self> {
         let first = *bytes.first()?;
@@ -60,12 +69,12 @@ impl Run {
         })
     }
 
-    fn put(out: &mut Vec<u8>, value: u8, length: usize) {
+    fn put(out: &mut impl Extend<u8>, value: u8, length: usize) {
         match (value, length) {
             (_, 0) => {}
-            (0, ..=SPARSE_ZERO_RUN_MAX) => out.push(length as u8 - 1),
-            (0, _) => out.extend_from_slice(&[0x40 | ((length - 1) >> 8) as u8, (length - 1) as u8]),
-            _ => out.push(0x80 | (value - 1) << 2 | (length as u8 - 1)),
+            (0, ..=SPARSE_ZERO_RUN_MAX) => out.extend([length as u8 - 1]),
+            (0, _) => out.extend([0x40 | ((length - 1) >> 8) as u8, (length - 1) as u8]),
+            _ => out.extend([0x80 | (value - 1) << 2 | (length as u8 - 1)]),
         }
     }
 }
@@ -207,30 +216,30 @@ fn set_dense(sketch: &mut [u8], index: usize, value: u8) {
     sketch[at..at + length].copy_from_slice(&bytes[..length]);
 }
 
-/// Raises a register; whether it was lower. The count is outdated then.
+/// Raises a register; whether it was lower. Only then is the sketch copied, and its count outdated.
 ///
 /// # Errors
 /// When the sketch is corrupted.
-pub fn raise(sketch: &mut Vec<u8>, index: usize, value: u8) -> Result<bool, Corrupted> {
+pub fn raise(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool, Corrupted> {
     let raised = if is_dense(sketch) {
         let is_lower = dense_register(sketch, index) < value;
         if is_lower {
-            set_dense(sketch, index, value);
+            set_dense(sketch.to_mut(), index, value);
         }
         is_lower
     } else {
         raise_sparse(sketch, index, value)?
     };
     if raised {
-        forget_count(sketch);
+        forget_count(sketch.to_mut());
     }
     Ok(raised)
 }
 
-fn raise_sparse(sketch: &mut Vec<u8>, index: usize, value: u8) -> Result<bool, Corrupted> {
+fn raise_sparse(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool, Corrupted> {
     if value > SPARSE_VALUE_MAX {
-        make_dense(sketch)?;
-        set_dense(sketch, index, value);
+        make_dense(sketch.to_mut())?;
+        set_dense(sketch.to_mut(), index, value);
         return Ok(true);
     }
     // The run that the register is in, the place of the one before it, and the first register of it.
@@ -247,15 +256,17 @@ fn raise_sparse(sketch: &mut Vec<u8>, index: usize, value: u8) -> Result<bool, C
     if run.value >= value {
         return Ok(false);
     }
-    let mut parts = Vec::with_capacity(5);
+    let mut parts = Runs::new();
     Run::put(&mut parts, run.value, index - first);
     Run::put(&mut parts, value, 1);
     Run::put(&mut parts, run.value, first + run.length - 1 - index);
     if parts.len() > run.bytes && sketch.len() + parts.len() - run.bytes > SPARSE_BYTES_MAX {
-        make_dense(sketch)?;
-        set_dense(sketch, index, value);
+        make_dense(sketch.to_mut())?;
+        set_dense(sketch.to_mut(), index, value);
         return Ok(true);
     }
+    let sketch = sketch.to_mut();
+    sketch.reserve_exact(fitting(sketch.len() + parts.len()) - sketch.len());
     sketch.splice(at..at + run.bytes, parts);
     join(sketch, before);
     Ok(true)
@@ -272,7 +283,7 @@ fn join(sketch: &mut Vec<u8>, mut at: usize) {
                     && next.value == run.value
                     && run.length + next.length <= SPARSE_VALUE_RUN_MAX =>
             {
-                let mut joined = Vec::new();
+                let mut joined = Runs::new();
                 Run::put(&mut joined, run.value, run.length + next.length);
                 sketch.splice(at..at + 2, joined);
             }

@@ -1,5 +1,7 @@
 //! HyperLogLogs: estimates, and the commands.
 
+use std::borrow::Cow;
+
 use super::{estimate, sketch};
 use crate::command::testing::Bench;
 use proptest::prelude::*;
@@ -57,8 +59,8 @@ proptest! {
     fn sparse_and_dense_are_the_same_registers(
         raises in proptest::collection::vec((0..300usize, 1..34u8), 1..300),
     ) {
-        let (mut sparse, mut dense) = (sketch::empty(), sketch::empty());
-        sketch::make_dense(&mut dense).unwrap();
+        let (mut sparse, mut dense) = (Cow::from(sketch::empty()), Cow::from(sketch::empty()));
+        sketch::make_dense(dense.to_mut()).unwrap();
         for (index, value) in raises {
             let index = index * 54;
             prop_assert_eq!(
@@ -68,15 +70,15 @@ proptest! {
         }
         let counts = [&sparse, &dense].map(|sketch| estimate::count(&sketch::all_runs(sketch).unwrap()));
         prop_assert_eq!(counts[0], counts[1]);
-        sketch::make_dense(&mut sparse).unwrap();
+        sketch::make_dense(sparse.to_mut()).unwrap();
         prop_assert_eq!(sparse, dense);
     }
 
     #[test]
     fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..60), index in 0..16384usize, value in 1..60u8) {
-        let mut sketch = [b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0", &bytes[..]].concat();
+        let mut sketch = Cow::from([b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0", &bytes[..]].concat());
         let _ = sketch::all_runs(&sketch);
         let _ = sketch::raise(&mut sketch, index, value);
-        let _ = sketch::make_dense(&mut sketch);
+        let _ = sketch::make_dense(sketch.to_mut());
     }
 }

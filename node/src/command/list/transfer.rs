@@ -2,8 +2,8 @@
 
 use super::{End, take_out};
 use crate::command::args::{integer, is};
-use crate::command::{Call, SYNTAX_ERROR, Stop};
-use crate::store::{Classes, Item, List, ListRef};
+use crate::command::{Call, SYNTAX_ERROR, Stop, reply_item};
+use crate::store::{Classes, List, ListRef, OwnedItem};
 
 /// `LMOVE source target LEFT|RIGHT LEFT|RIGHT`
 pub fn lmove(call: &mut Call<'_>) {
@@ -32,13 +32,13 @@ pub(super) fn move_one(call: &mut Call<'_>, from: End, to: End) -> Result<bool, 
     let Some(item) = call.read_collection::<List>(source)?.and_then(|list| from.item(list)) else {
         return Ok(false);
     };
-    let item = item.to_bytes();
+    let item = OwnedItem::from(item);
     let target_len = call.read_collection::<List>(target)?.map_or(0, ListRef::len);
-    call.reply.bulk_held(&item);
+    reply_item(&mut call.reply, item.item());
     let stays = source.key == target.key && (from == to || target_len == 1);
     if !stays {
         // First the push: a list that goes round must not end on the way.
-        call.change(target, to.push(Item::Held(&item)));
+        call.change(target, to.push(item.item()));
         call.change(source, from.pop(1));
     }
     call.notify(Classes::LIST, to.pushed(), target);

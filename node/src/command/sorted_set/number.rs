@@ -3,6 +3,7 @@
 //! For: reading arguments and writing answers as Redis 7.2 does: the shortest text that reads back.
 //! Not here: Redis' long doubles (`string::float`).
 
+use compact_str::{CompactString, ToCompactString, format_compact};
 use korum_protocol::resp::number::float;
 
 use crate::command::Stop;
@@ -37,45 +38,45 @@ pub fn parse_loosely(text: &[u8]) -> Option<f64> {
 
 /// A number as Redis 7.2 answers it.
 #[must_use]
-pub fn text(number: f64) -> String {
+pub fn text(number: f64) -> CompactString {
     if number.is_infinite() {
-        return if number > 0.0 { "inf" } else { "-inf" }.to_owned();
+        return if number > 0.0 { "inf" } else { "-inf" }.into();
     }
     if number == 0.0 {
-        return if number.is_sign_negative() { "-0" } else { "0" }.to_owned();
+        return if number.is_sign_negative() { "-0" } else { "0" }.into();
     }
     if number.fract() == 0.0 && number.abs() <= INTEGER_MAX {
-        return (number as i64).to_string();
+        return (number as i64).to_compact_string();
     }
-    let scientific = format!("{:e}", number.abs());
+    let scientific = format_compact!("{:e}", number.abs());
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
-    let digits = mantissa.replace('.', "");
+    let digits: CompactString = mantissa.split('.').collect();
     let sign = if number < 0.0 { "-" } else { "" };
-    format!("{sign}{}", layout(&digits, exponent))
+    format_compact!("{sign}{}", layout(&digits, exponent))
 }
 
 /// Lays out `d.ddd × 10^exponent` as Redis' `fpconv` does.
-fn layout(digits: &str, exponent: i32) -> String {
+fn layout(digits: &str, exponent: i32) -> CompactString {
     let count = digits.len() as i32;
     // The exponent of the last digit.
     let last = exponent - (count - 1);
     if last >= 0 && exponent.abs() < count + 7 {
-        return format!("{digits}{}", "0".repeat(last as usize));
+        return format_compact!("{digits:0<0$}", (count + last) as usize);
     }
     if last < 0 && (last > -7 || exponent.abs() < 4) {
         let whole = count + last;
         return if whole <= 0 {
-            format!("0.{}{digits}", "0".repeat(whole.unsigned_abs() as usize))
+            format_compact!("0.{digits:0>0$}", last.unsigned_abs() as usize)
         } else {
             let (whole, fraction) = digits.split_at(whole as usize);
-            format!("{whole}.{fraction}")
+            format_compact!("{whole}.{fraction}")
         };
     }
     let (first, rest) = digits.split_at(1);
     let point = if rest.is_empty() { "" } else { "." };
     let sign = if exponent < 0 { '-' } else { '+' };
-    format!("{first}{point}{rest}e{sign}{}", exponent.unsigned_abs())
+    format_compact!("{first}{point}{rest}e{sign}{}", exponent.unsigned_abs())
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::io::Write;
 
 use korum_protocol::resp::ReplyWriter;
+use smallvec::SmallVec;
 
 use super::{Call, Stop};
 use crate::store::keyspace::Place;
@@ -42,6 +43,9 @@ pub use pending::{xack, xpending};
 pub use range::{xlen, xrange, xrevrange};
 pub use read::{may_wait, xread, xreadgroup};
 pub use trim::xtrim;
+
+/// Ids that one command is about; as many as consumers mostly ask for take no allocation.
+type Few<T> = SmallVec<[T; 16]>;
 
 /// The answer to a key that must be there.
 const NO_SUCH_KEY: &str = "ERR no such key";

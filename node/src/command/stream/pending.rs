@@ -6,7 +6,7 @@ use std::iter;
 
 use korum_protocol::resp::ReplyWriter;
 
-use super::{change, group_again, ids, no_group, reply_id};
+use super::{Few, change, group_again, ids, no_group, reply_id};
 use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::Stream;
@@ -20,14 +20,14 @@ pub fn xack(call: &mut Call<'_>) {
             call.reply.integer(0);
             return Ok(());
         }
-        let ids = call.args.iter().skip(3).map(|text| ids::strict(text, 0)).collect::<Result<Vec<_>, _>>()?;
-        let mut pending: Vec<_> = match group_again(call, place, group) {
+        let ids = call.args.iter().skip(3).map(|text| ids::strict(text, 0)).collect::<Result<Few<_>, _>>()?;
+        let mut pending: Few<_> = match group_again(call, place, group) {
             Some(group) => ids.into_iter().filter(|id| group.pending_entry(*id).is_some()).collect(),
-            None => Vec::new(),
+            None => Few::new(),
         };
         pending.sort_unstable();
         pending.dedup();
-        let bytes: Vec<_> = pending.into_iter().map(StreamId::to_bytes).collect();
+        let bytes: Few<_> = pending.into_iter().map(StreamId::to_bytes).collect();
         if !bytes.is_empty() {
             change(call, place, StreamChange::Acknowledge { group, ids: Ids::new(&bytes) });
         }

@@ -3,12 +3,14 @@
 //! For: `XREAD`, `XREADGROUP`.
 //! Not here: one range of one stream (`range`).
 
-use bytes::BytesMut;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
+use korum_protocol::rope::HELD_BYTES_MIN;
+use smallvec::SmallVec;
 
-use super::{again, change, ids, quoted, reply_entries, reply_entry, reply_id, see};
+use super::{Few, again, change, ids, quoted, reply_entries, reply_entry, reply_id, see};
 use crate::command::args::{integer, is};
+use crate::command::slate::Slate;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::keyspace::Place;
 use crate::store::xstream::{Deliveries, Ids, StreamChange, StreamId};
@@ -47,9 +49,10 @@ impl<'a> Request<'a> {
     pub(super) fn parse(args: &Args<'a>, is_group: bool) -> Result<Self, Stop> {
         let mut request = Self { count: 0, group: None, no_ack: false, blocks: false, first: 0, streams: 0 };
         let only_group = |option: &str| {
-            let text =
-                format!("ERR The {option} option is only supported by XREADGROUP. You called XREAD instead.");
-            if is_group { Ok(()) } else { Err(Stop::from(text)) }
+            let text = || {
+                format!("ERR The {option} option is only supported by XREADGROUP. You called XREAD instead.")
+            };
+            if is_group { Ok(()) } else { Err(Stop::from(text())) }
         };
         let mut index = 1;
         while let Some(option) = args.get(index) {
@@ -101,8 +104,8 @@ impl<'a> Request<'a> {
     }
 
     /// Looks at all streams before anything is done, and gives what is to be read of each.
-    fn places(&self, call: &mut Call<'a>) -> Result<Vec<(Place<'a>, Start)>, Stop> {
-        let mut places = Vec::with_capacity(self.streams);
+    fn places(&self, call: &mut Call<'a>) -> Result<SmallVec<[(Place<'a>, Start); 2]>, Stop> {
+        let mut places = SmallVec::with_capacity(self.streams);
         for index in self.first..self.first + self.streams {
             let (place, id) = (call.place(index), call.arg(index + self.streams));
             let stream = call.read_collection::<Stream>(place)?;
@@ -161,26 +164,26 @@ impl<'a> Request<'a> {
 
 /// The answer, as it is written: streams that have something.
 struct Answer {
-    body: BytesMut,
+    body: Slate,
     streams: usize,
     version: ProtocolVersion,
 }
 
 impl Answer {
     fn new(version: ProtocolVersion) -> Self {
-        Self { body: BytesMut::new(), streams: 0, version }
+        Self { body: Slate::default(), streams: 0, version }
     }
 
     /// Whether it is so large that other streams have to wait for the next call: the same one may be listed again
     /// and again.
     fn is_full(&self) -> bool {
-        self.body.len() > BULK_BYTES_MAX
+        self.body.bytes.len() > BULK_BYTES_MAX
     }
 
     /// Opens the part of a stream: its entries are to be written next.
     fn open(&mut self, key: &[u8]) -> ReplyWriter<'_> {
         self.streams += 1;
-        let mut reply = ReplyWriter::new(&mut self.body, self.version);
+        let mut reply = ReplyWriter::new(&mut self.body.bytes, self.version);
         if self.version == ProtocolVersion::Resp2 {
             reply.array(2);
         }
@@ -188,13 +191,17 @@ impl Answer {
         reply
     }
 
-    fn finish(self, reply: &mut ReplyWriter<'_>) {
+    fn finish(mut self, reply: &mut ReplyWriter<'_>) {
         match (self.streams, self.version) {
             (0, _) => reply.null_array(),
             (streams, ProtocolVersion::Resp2) => reply.array(streams),
             (streams, ProtocolVersion::Resp3) => reply.map(streams),
         }
-        reply.raw_held(self.body.freeze());
+        if self.body.bytes.len() < HELD_BYTES_MIN {
+            reply.raw(&self.body.bytes);
+        } else {
+            reply.raw_held(std::mem::take(&mut self.body.bytes).freeze());
+        }
     }
 }
 
@@ -244,7 +251,7 @@ fn read_new(call: &mut Call<'_>, place: Place<'_>, request: &Request<'_>, answer
     let Some(stream) = again(call, place) else { return };
     let Some(group) = stream.group(name) else { return };
     let (mut last_id, mut entries_read) = (group.last_id, group.entries_read);
-    let mut given = Vec::new();
+    let mut given = Few::new();
     if let Some(start) = last_id.next().filter(|start| *start <= stream.top_id()) {
         let entries = stream.range(start, StreamId::MAX);
         for entry in entries.clone().take(request.most()) {
@@ -290,7 +297,7 @@ fn read_history(
         found.into_iter().flat_map(|consumer| consumer.pending_from(start)).take(request.most()).collect();
     let mut reply = answer.open(place.name());
     reply.array(pending.len());
-    let mut given = Vec::new();
+    let mut given = Few::new();
     for id in pending {
         match stream.get(id) {
             Some(entry) => {

@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use super::natural::Natural;
+use super::natural::{Digits, Natural};
 
 /// The answer to a text that is not a number.
 pub const NOT_A_FLOAT: &str = "ERR value is not a valid float";
@@ -123,17 +123,9 @@ impl LongDouble {
         if bits < 0 {
             return None;
         }
-        let mut mantissa: u64 = 0;
-        for _ in 0..bits {
-            mantissa <<= 1;
-            if number.compare(&divisor) != Ordering::Less {
-                number.subtract(&divisor);
-                mantissa |= 1;
-            }
-            number.shift_left(1);
-        }
+        let (mut mantissa, rest) = number.divide(&divisor, bits as u32);
         let mut exponent = top - bits + 1;
-        let up = match number.compare(&divisor) {
+        let up = match rest {
             Ordering::Greater => true,
             Ordering::Equal => mantissa & 1 == 1,
             Ordering::Less => false,
@@ -186,7 +178,7 @@ impl LongDouble {
 
     /// Redis' text of a finite number: 17 decimals, less the zeros at the end.
     #[must_use]
-    pub fn to_text(self) -> String {
+    pub fn to_text(self) -> Digits {
         let mut scaled = Natural::of_u64(self.mantissa);
         scaled.multiply_by_power_of_ten(DECIMALS);
         if self.exponent >= 0 {
@@ -194,19 +186,24 @@ impl LongDouble {
         } else {
             scaled.shift_right_rounding(self.exponent.unsigned_abs() as usize);
         }
-        let mut digits = scaled.into_decimal();
-        if digits.len() <= DECIMALS {
-            digits.insert_str(0, &"0".repeat(DECIMALS + 1 - digits.len()));
+        let has_sign = self.negative && !scaled.is_zero();
+        let mut text = scaled.into_decimal(DECIMALS + 1);
+        let point = text.len() - DECIMALS;
+        let decimals = text[point..].iter().rposition(|&digit| digit != b'0').map_or(0, |last| last + 1);
+        text.truncate(point + decimals);
+        if decimals > 0 {
+            text.insert(point, b'.');
         }
-        digits.insert(digits.len() - DECIMALS, '.');
-        let text = digits.trim_end_matches('0').trim_end_matches('.');
-        if self.negative && text != "0" { format!("-{text}") } else { text.to_owned() }
+        if has_sign {
+            text.insert(0, b'-');
+        }
+        text
     }
 }
 
 /// Splits `digits[.digits][mark exponent]` into the values of its digits, without zeros in front, and the
 /// exponent that they are then to be scaled with; a digit counts `step` in that exponent.
-fn split(text: &[u8], radix: u32, mark: u8, step: i64) -> Option<(Vec<u8>, i64)> {
+fn split(text: &[u8], radix: u32, mark: u8, step: i64) -> Option<(Digits, i64)> {
     let is_mark = |byte: &u8| byte.eq_ignore_ascii_case(&mark);
     let (number, exponent) = match text.iter().position(is_mark) {
         Some(at) => (&text[..at], exponent(&text[at + 1..])?),
@@ -219,7 +216,7 @@ fn split(text: &[u8], radix: u32, mark: u8, step: i64) -> Option<(Vec<u8>, i64)>
     if whole.is_empty() && fraction.is_empty() {
         return None;
     }
-    let mut digits = Vec::with_capacity(number.len());
+    let mut digits = Digits::with_capacity(number.len());
     for &byte in whole.iter().chain(fraction) {
         let digit = (byte as char).to_digit(radix)? as u8;
         if digit != 0 || !digits.is_empty() {

@@ -4,7 +4,13 @@ use super::float::LongDouble;
 use proptest::prelude::*;
 
 fn sum(a: &str, b: &str) -> Option<String> {
-    Some(LongDouble::parse(a.as_bytes())?.plus(LongDouble::parse(b.as_bytes())?)?.to_text())
+    Some(
+        LongDouble::parse(a.as_bytes())?
+            .plus(LongDouble::parse(b.as_bytes())?)?
+            .to_text()
+            .escape_ascii()
+            .to_string(),
+    )
 }
 
 #[test]

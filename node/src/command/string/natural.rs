@@ -4,9 +4,14 @@
 
 use std::cmp::Ordering;
 
+use smallvec::{SmallVec, smallvec};
+
+/// Digits, or a text of them; those of usual numbers take no allocation.
+pub type Digits = SmallVec<[u8; 64]>;
+
 /// A natural number of any size: 32 bits a limb, lowest first, no zero limbs at the end.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Natural(Vec<u32>);
+pub struct Natural(SmallVec<[u32; 8]>);
 
 impl Natural {
     pub fn small(number: u32) -> Self {
@@ -14,13 +19,13 @@ impl Natural {
     }
 
     pub fn of_u64(number: u64) -> Self {
-        let mut natural = Self(vec![number as u32, (number >> 32) as u32]);
+        let mut natural = Self(smallvec![number as u32, (number >> 32) as u32]);
         natural.trim();
         natural
     }
 
     pub fn of_digits(digits: &[u8], radix: u32) -> Self {
-        let mut natural = Self(Vec::new());
+        let mut natural = Self(SmallVec::new());
         for &digit in digits {
             natural.multiply_add(radix, u32::from(digit));
         }
@@ -108,7 +113,7 @@ impl Natural {
             }
         }
         if bits >= 32 {
-            self.0.splice(0..0, std::iter::repeat_n(0, bits / 32));
+            self.0.insert_many(0, std::iter::repeat_n(0, bits / 32));
         }
     }
 
@@ -118,7 +123,7 @@ impl Natural {
         let bit =
             |natural: &Self, at: usize| natural.0.get(at / 32).is_some_and(|limb| limb >> (at % 32) & 1 == 1);
         let half = bit(self, bits - 1);
-        let below = (0..bits - 1).any(|at| at < self.bits() && bit(self, at));
+        let below = half && (0..bits - 1).any(|at| bit(self, at));
         let odd = bit(self, bits);
         self.0.drain(..(bits / 32).min(self.0.len()));
         let shift = bits % 32;
@@ -134,8 +139,39 @@ impl Natural {
         }
     }
 
-    pub fn into_decimal(mut self) -> String {
-        let mut groups = Vec::new();
+    /// So many bits, 64 at most, of its quotient by a divisor that is more than its half, from that of the ones on; and how
+    /// what is left compares with half of the last one.
+    pub fn divide(mut self, divisor: &Self, bits: u32) -> (u64, Ordering) {
+        if let Some((mut rest, divisor)) = self.in_one_word().zip(divisor.in_one_word()) {
+            let (double, mut quotient, mut left) = (2 * divisor, 0, bits);
+            while left > 0 {
+                let step = left.min(double.leading_zeros());
+                quotient = (quotient << step) + (rest << step) / double;
+                rest = (rest << step) % double;
+                left -= step;
+            }
+            return (quotient as u64, rest.cmp(&divisor));
+        }
+        let mut quotient = 0;
+        for _ in 0..bits {
+            quotient <<= 1;
+            if self.compare(divisor) != Ordering::Less {
+                self.subtract(divisor);
+                quotient |= 1;
+            }
+            self.shift_left(1);
+        }
+        (quotient, self.compare(divisor))
+    }
+
+    /// It, if that leaves room to shift its double.
+    fn in_one_word(&self) -> Option<u128> {
+        (self.bits() <= 126).then(|| self.0.iter().rfold(0, |high, &limb| high << 32 | u128::from(limb)))
+    }
+
+    /// Its decimal text, with zeros in front if that is shorter than `least`.
+    pub fn into_decimal(mut self, least: usize) -> Digits {
+        let mut text = Digits::new();
         while !self.is_zero() {
             let mut rest = 0u64;
             for limb in self.0.iter_mut().rev() {
@@ -144,13 +180,33 @@ impl Natural {
                 rest = part % 1_000_000_000;
             }
             self.trim();
-            groups.push(rest);
+            for _ in 0..9 {
+                text.push(b'0' + (rest % 10) as u8);
+                rest /= 10;
+            }
         }
-        let Some(first) = groups.pop() else { return "0".to_owned() };
-        let mut text = first.to_string();
-        for group in groups.iter().rev() {
-            text.push_str(&format!("{group:09}"));
-        }
+        let needed = text.iter().rposition(|&digit| digit != b'0').map_or(0, |highest| highest + 1);
+        text.resize(needed.max(least), b'0');
+        text.reverse();
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn short_numbers_are_divided_as_long_ones(divisor in 1..u64::MAX / 2, more: u64, shift in 0..70_usize, bits in 0..=64_u32) {
+            let quotient = |shift| {
+                let mut both = [divisor + more % divisor, divisor].map(Natural::of_u64);
+                both.iter_mut().for_each(|natural| natural.shift_left(shift));
+                both[0].clone().divide(&both[1], bits)
+            };
+            prop_assert_eq!(quotient(shift), quotient(200));
+        }
     }
 }

@@ -58,9 +58,9 @@ pub fn incrbyfloat(call: &mut Call<'_>) {
         let new = old.plus(parse(call.arg(2))?).ok_or("ERR increment would produce NaN or Infinity")?;
         let text = new.to_text();
         // Redis keeps the text, even where it spells an integer.
-        call.put(place, ValueRef::String(StringRef::Bytes(text.as_bytes())), deadline);
+        call.put(place, ValueRef::String(StringRef::Bytes(&text)), deadline);
         call.notify(Classes::STRING, "incrbyfloat", place);
-        call.reply.bulk(text.as_bytes());
+        call.reply.bulk(&text);
         Ok(())
     });
 }

@@ -141,6 +141,14 @@ impl Block {
         })
     }
 
+    /// The id of the last entry that is there; `first` is that of the block.
+    pub(super) fn top_id(&self, first: StreamId) -> StreamId {
+        if self.len == self.used {
+            return self.last;
+        }
+        self.entries(first).last().map_or(first, |entry| entry.id)
+    }
+
     /// Removes the entries that are to go; how many went. If that was all, it is to be dropped.
     pub(super) fn remove(&mut self, first: StreamId, is_gone: impl Fn(StreamId) -> bool) -> usize {
         // A long entry is alone in its block, which is not copied to be left as it is, or empty.

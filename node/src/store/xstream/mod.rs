@@ -131,7 +131,7 @@ impl Stream {
     /// The id of the last entry; the least id if there is none.
     #[must_use]
     pub fn top_id(&self) -> StreamId {
-        self.range_back(StreamId::MIN, StreamId::MAX).next().map_or(StreamId::MIN, |entry| entry.id)
+        self.blocks.last_key_value().map_or(StreamId::MIN, |(first, block)| block.top_id(*first))
     }
 
     /// The entry with this id.
