@@ -19,6 +19,7 @@ use super::functions::Functions;
 use super::reputation::Reputation;
 use crate::acl::AclLog;
 use crate::env::{Clock, Tick};
+use crate::executor::worker_number;
 use arc_swap::ArcSwap;
 use korum_protocol::acl::Users;
 
@@ -42,6 +43,9 @@ pub const TIME_LIMIT: Duration = Duration::from_millis(1000);
 const SLOW: Duration = Duration::from_millis(10);
 /// Threads that are told apart; those with numbers beyond share a place with others.
 const THREADS: usize = 64;
+
+/// Scripts that a thread finds without asking where all are kept: more than frameworks have.
+const USED_MAX: usize = 256;
 
 /// Arguments of a running function that are shown, and bytes of each.
 const SHOWN_ARGUMENTS: usize = 32;
@@ -82,21 +86,15 @@ pub fn parse_hex(text: &[u8]) -> Option<Digest> {
     is_hex.then(|| std::array::from_fn(|at| numbers[2 * at] << 4 | numbers[2 * at + 1]))
 }
 
-/// What a node knows of scripts. Shared by all threads; the lock is held for a lookup.
+/// What a node knows of scripts. Shared by all threads; to run a script that it has run before, each writes only to its own part.
 pub struct Scripts {
     kept: Mutex<Kept>,
     /// Of each interpreter.
     garbage_bytes_max: AtomicUsize,
     time_limit_ms: AtomicU64,
-    /// Scripts, and functions, that run now.
-    running: [AtomicU64; 2],
-    /// When what runs on each worker thread began, 0 if nothing does.
-    begun: [AtomicU64; THREADS],
+    threads: Box<[OfThread]>,
     /// Grows with every `SCRIPT KILL`, and `FUNCTION KILL`: what began before it ends.
     kills: [AtomicU64; 2],
-    /// The functions that run now, by number.
-    shown: Mutex<BTreeMap<u64, RunningFunction>>,
-    next: AtomicU64,
     /// The functions that there are.
     pub functions: Functions,
     /// Which of all have taken long lately.
@@ -106,6 +104,23 @@ pub struct Scripts {
     /// What scripts, and all others, were denied at this node.
     pub denials: Arc<AclLog>,
 }
+
+/// The part of a worker; other threads share the first one's.
+#[derive(Default)]
+#[repr(align(128))] // no line of a cache is shared with that of another worker
+struct OfThread {
+    /// Some of those that are kept. Changed only under the lock of all, which is taken first.
+    used: Mutex<Sources>,
+    /// Scripts, and functions, that run now.
+    running: [AtomicU64; 2],
+    /// When what runs on the worker began, 0 if nothing does.
+    begun: AtomicU64,
+    /// The functions that run now, by number.
+    shown: Mutex<BTreeMap<u64, RunningFunction>>,
+    next: AtomicU64,
+}
+
+type Sources = HashMap<Digest, Bytes, RandomState>;
 
 /// What runs and may be ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,7 +143,7 @@ pub struct RunningFunction {
 }
 
 struct Kept {
-    sources: HashMap<Digest, Bytes, RandomState>,
+    sources: Sources,
     /// In the order in which they came.
     order: VecDeque<Digest>,
     bytes: usize,
@@ -142,12 +157,16 @@ impl Kept {
     }
 
     /// Forgets the oldest for which there is no room, but never the last.
-    fn shrink(&mut self) {
+    fn shrink(&mut self, threads: &[OfThread]) {
+        let before = self.order.len();
         while self.order.len() > 1
             && (self.bytes + self.order.len() * BESIDE_BYTES > self.room_bytes || self.order.len() > KEPT_MAX)
+            && let Some(oldest) = self.order.pop_front()
         {
-            let source = self.order.pop_front().and_then(|oldest| self.sources.remove(&oldest));
-            self.bytes -= source.map_or(0, |source| source.len());
+            self.bytes -= self.sources.remove(&oldest).map_or(0, |source| source.len());
+        }
+        if self.order.len() < before {
+            forget_used(threads);
         }
     }
 }
@@ -158,11 +177,8 @@ impl Default for Scripts {
             kept: Mutex::new(Kept::within(KEPT_BYTES_MAX)),
             garbage_bytes_max: AtomicUsize::new(usize::MAX),
             time_limit_ms: AtomicU64::new(TIME_LIMIT.as_millis() as u64),
-            running: Default::default(),
-            begun: [const { AtomicU64::new(0) }; THREADS],
+            threads: (0..THREADS).map(|_| OfThread::default()).collect(),
             kills: Default::default(),
-            shown: Mutex::default(),
-            next: AtomicU64::new(0),
             functions: Functions::default(),
             reputation: Reputation::default(),
             users: ArcSwap::default(),
@@ -172,39 +188,54 @@ impl Default for Scripts {
 }
 
 impl Scripts {
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn of_thread(&self, worker: usize) -> &OfThread {
+        &self.threads[worker % THREADS]
     }
 
     /// The source of a script.
     #[must_use]
     pub fn get(&self, digest: &Digest) -> Option<Bytes> {
-        self.kept().sources.get(digest).cloned()
+        let used = &self.of_thread(worker_number()).used;
+        if let Some(source) = lock(used).get(digest) {
+            return Some(source.clone());
+        }
+        let (kept, mut used) = (lock(&self.kept), lock(used));
+        // The same bytes, with a count of owners that is this thread's.
+        let source = Bytes::from_owner(kept.sources.get(digest)?.clone());
+        if used.len() >= USED_MAX {
+            used.clear();
+        }
+        used.insert(*digest, source.clone());
+        Some(source)
     }
 
     /// Whether a script is known.
     #[must_use]
     pub fn knows(&self, digest: &Digest) -> bool {
-        self.kept().sources.contains_key(digest)
+        let is_used = lock(&self.of_thread(worker_number()).used).contains_key(digest);
+        is_used || self.get(digest).is_some()
     }
 
     /// Keeps a script, which may cost older ones their place.
     pub fn keep(&self, digest: Digest, source: &[u8]) {
-        let mut kept = self.kept();
+        if self.knows(&digest) {
+            return;
+        }
+        let mut kept = lock(&self.kept);
         if kept.sources.contains_key(&digest) || source.len() > SCRIPT_BYTES_MAX {
             return;
         }
         kept.bytes += source.len();
         kept.sources.insert(digest, Bytes::copy_from_slice(source));
         kept.order.push_back(digest);
-        kept.shrink();
+        kept.shrink(&self.threads);
     }
 
     /// From now on they take about so many bytes at most.
     pub fn set_room(&self, bytes: usize) {
-        let mut kept = self.kept();
+        let mut kept = lock(&self.kept);
         kept.room_bytes = bytes.clamp(KEPT_BYTES_MIN, KEPT_BYTES_MAX);
-        kept.shrink();
+        kept.shrink(&self.threads);
         self.garbage_bytes_max.store(bytes.max(KEPT_BYTES_MIN) / GARBAGE_PART, Relaxed);
     }
 
@@ -215,14 +246,15 @@ impl Scripts {
 
     /// Forgets all.
     pub fn flush(&self) {
-        let mut kept = self.kept();
+        let mut kept = lock(&self.kept);
         *kept = Kept::within(kept.room_bytes);
+        forget_used(&self.threads);
     }
 
     /// Number and bytes of the scripts.
     #[must_use]
     pub fn sizes(&self) -> (usize, usize) {
-        let kept = self.kept();
+        let kept = lock(&self.kept);
         (kept.order.len(), kept.bytes)
     }
 
@@ -240,7 +272,7 @@ impl Scripts {
     /// Asks all of this kind that run now to end. False if none does.
     #[must_use]
     pub fn kill(&self, kind: Kind) -> bool {
-        let is_any = self.running[kind as usize].load(Acquire) > 0;
+        let is_any = self.threads.iter().any(|thread| thread.running[kind as usize].load(Acquire) > 0);
         self.kills[kind as usize].fetch_add(1, Relaxed);
         is_any
     }
@@ -261,42 +293,40 @@ impl Scripts {
         worker: Option<usize>,
         function: Option<(&Bytes, &[u8], Args<'_>)>,
     ) -> Running<'_> {
-        self.running[kind as usize].fetch_add(1, Release);
+        let thread = self.of_thread(worker.unwrap_or(0));
+        thread.running[kind as usize].fetch_add(1, Release);
         let since = Clock::system().now();
-        let begun = worker.map(|worker| &self.begun[worker % THREADS]);
+        let begun = worker.map(|_| &thread.begun);
         begun.inspect(|begun| begun.store(since.0, Relaxed));
-        let number = self.next.fetch_add(1, Relaxed);
+        let number = thread.next.fetch_add(1, Relaxed);
         if let Some((name, command, words)) = function {
             let shown = |word: &[u8]| Bytes::copy_from_slice(&word[..word.len().min(SHOWN_BYTES)]);
             let words = words.iter().take(SHOWN_ARGUMENTS);
             let command = std::iter::once(command).chain(words).map(shown).collect();
             let function = RunningFunction { name: name.clone(), command, since };
-            self.shown().insert(number, function);
+            lock(&thread.shown).insert(number, function);
         }
-        Running { scripts: self, kind, number, begun }
+        Running { thread, kind, number, begun }
     }
 
     /// Has a script or function been running for long on this worker thread?
     #[must_use]
     pub fn is_slow(&self, worker: usize, now: Tick) -> bool {
-        let begun = self.begun[worker % THREADS].load(Relaxed);
+        let begun = self.of_thread(worker).begun.load(Relaxed);
         begun != 0 && now.since(Tick(begun)) > SLOW
-    }
-
-    fn shown(&self) -> MutexGuard<'_, BTreeMap<u64, RunningFunction>> {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The function that runs for the longest time.
     #[must_use]
     pub fn running_function(&self) -> Option<RunningFunction> {
-        self.shown().values().next().cloned()
+        let oldest = |thread: &OfThread| lock(&thread.shown).values().next().cloned();
+        self.threads.iter().filter_map(oldest).min_by_key(|function| function.since)
     }
 }
 
 /// A script or function that runs.
 pub struct Running<'s> {
-    scripts: &'s Scripts,
+    thread: &'s OfThread,
     kind: Kind,
     number: u64,
     begun: Option<&'s AtomicU64>,
@@ -304,12 +334,20 @@ pub struct Running<'s> {
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        self.scripts.running[self.kind as usize].fetch_sub(1, Relaxed);
+        self.thread.running[self.kind as usize].fetch_sub(1, Relaxed);
         self.begun.inspect(|begun| begun.store(0, Relaxed));
         if self.kind == Kind::Function {
-            self.scripts.shown().remove(&self.number);
+            lock(&self.thread.shown).remove(&self.number);
         }
     }
+}
+
+fn forget_used(threads: &[OfThread]) {
+    threads.iter().for_each(|thread| lock(&thread.used).clear());
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -331,7 +369,7 @@ mod tests {
         scripts.keep(one, b"return 1");
         assert_eq!((scripts.get(&one).as_deref(), scripts.knows(&one)), (Some(&b"return 1"[..]), true));
         scripts.flush();
-        assert_eq!(scripts.sizes(), (0, 0));
+        assert_eq!((scripts.sizes(), scripts.get(&one)), ((0, 0), None));
     }
 
     #[test]
@@ -340,6 +378,7 @@ mod tests {
         let large = vec![b' '; SCRIPT_BYTES_MAX];
         for number in 0..20_u8 {
             scripts.keep([number; 20], &large);
+            assert!(scripts.knows(&[number; 20]));
         }
         assert_eq!(scripts.sizes(), (15, 15 * SCRIPT_BYTES_MAX));
         assert!(!scripts.knows(&[4; 20]) && scripts.knows(&[5; 20]));

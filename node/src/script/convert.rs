@@ -109,10 +109,11 @@ pub fn to_lua(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
     }
 }
 
-/// The same for an encoded reply that is a number or a bulk string, as most are, without decoding it first; else `None`.
+/// The same for an encoded reply that is a number, `OK` or a bulk string, as most are, without decoding it first; else `None`.
 pub fn scalar_to_lua(lua: &Lua, reply: &[u8]) -> Option<mlua::Result<Value>> {
     match reply.strip_suffix(b"\r\n")?.split_first()? {
         (b':', digits) => Some(Ok(Value::Number(integer(digits)? as f64))),
+        (b'+', b"OK") => Some(make(lua, 0, || to_lua(lua, &Reply::Simple("OK".into()), false))),
         (b'$', b"-1") => Some(Ok(Value::Boolean(false))),
         (b'$', rest) => {
             let start = rest.iter().position(|&byte| byte == b'\n')? + 1;

@@ -27,6 +27,7 @@ use super::vm::make;
 use super::watch::Watch;
 use crate::acl::log::Denied;
 use crate::command::growth::{growth, may_grow};
+use crate::command::slate::Slate;
 use crate::command::transaction::EFFECT_BYTES_MAX;
 use crate::command::{Call, Prospect, Stop, connection, server, stream};
 use crate::dispatch::execute;
@@ -55,11 +56,12 @@ const TOO_MUCH_PUBLISHED: &str = "ERR the script publishes too much at once";
 const CALL: Duration = Duration::from_micros(1);
 const BYTE: Duration = Duration::from_nanos(2);
 
+type Buffer = SmallVec<[u8; 256]>;
 type Ranges = SmallVec<[Range<usize>; 8]>;
 
 /// The arguments of a command, as one buffer of so many `bytes`, and where each stands in it.
-fn arguments(words: &MultiValue, bytes: usize) -> Result<(Vec<u8>, Ranges), &'static str> {
-    let mut buffer = Vec::with_capacity(bytes);
+fn arguments(words: &MultiValue, bytes: usize) -> Result<(Buffer, Ranges), &'static str> {
+    let mut buffer = Buffer::with_capacity(bytes);
     let mut ranges = Ranges::with_capacity(words.len());
     for word in words {
         let start = buffer.len();
@@ -152,24 +154,27 @@ impl Host for Commands<'_, '_> {
             Err(text) => return Ok(Err(text.to_owned())),
         };
         // A long value among them is kept where it is.
-        let (room, mut out) = (short.capacity(), BytesMut::new());
+        let (room, mut slate) = (short.capacity(), Slate::default());
+        let out = &mut slate.bytes;
         let source = if room < HELD_BYTES_MIN {
             Source::none()
         } else {
-            Source::within(std::mem::take(&mut short).into(), room)
+            Source::within(std::mem::take(&mut short).into_vec().into(), room)
         };
         let buffer = if room < HELD_BYTES_MIN { &short[..] } else { source.buffer() };
         let version = if is_resp3 { ProtocolVersion::Resp3 } else { ProtocolVersion::Resp2 };
-        if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, &mut out) {
+        if let Err(text) = self.run(Args::new(buffer, &ranges), &source, version, out) {
             return Ok(Err(text.into_owned()));
         }
         let size = out.len();
         watch.add_work(CALL + BYTE * u32::try_from(buffer.len() + size).unwrap_or(u32::MAX));
-        self.ask(lua, size, bytes_in_lua(&out))?;
-        if let Some(value) = scalar_to_lua(lua, &out) {
+        if self.call.leeway.is_some() {
+            self.ask(lua, size, bytes_in_lua(out))?;
+        }
+        if let Some(value) = scalar_to_lua(lua, out) {
             return value.map(Ok);
         }
-        Ok(match ReplyDecoder::new().decode(&mut out) {
+        Ok(match ReplyDecoder::new().decode(&mut std::mem::take(out)) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
             Ok(Some(reply)) => Ok(make(lua, size, || to_lua(lua, &reply, is_resp3))?),
             Ok(None) | Err(_) => Err("ERR the reply is too large for a script".to_owned()),

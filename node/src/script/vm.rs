@@ -132,8 +132,8 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
     let outcome = with_vm(|vm| {
         let function = vm.compile(script.digest, header.body)?;
         call.scripts.keep(script.digest, script.source);
-        let scripts = Arc::clone(call.scripts);
-        vm.watch.begin(&vm.lua, &scripts, Running::Script, scripts.time_limit());
+        let scripts = call.scripts;
+        vm.watch.begin(&vm.lua, scripts, Running::Script, scripts.time_limit());
         let _running = scripts.begin(Kind::Script, worker(), None);
         let reads_only = header.reads_only || script.reads_only;
         let terms = Terms { slot: script.slot, reads_only, allows_full: header.allows_full };
@@ -141,7 +141,7 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         let outcome = vm.run(commands, &vm.run, &function, [&script.keys, &script.arguments]);
         let replied = vm.reply(outcome, call, || hex(&script.digest), CHUNK_NAME);
         scripts.reputation.note(Name::of_script(&script.digest), vm.watch.work(), call.effects.are_lengthy);
-        vm.tidy(&scripts);
+        vm.tidy(scripts);
         replied
     });
     if let Err(text) = outcome {
@@ -154,8 +154,8 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
     let name = || String::from_utf8_lossy(&which.function.name).into_owned();
     let outcome = with_vm(|vm| {
         let function = vm.function_of(which.kept, &which.function.name)?;
-        let scripts = Arc::clone(call.scripts);
-        vm.watch.begin(&vm.lua, &scripts, Running::Function, scripts.time_limit());
+        let scripts = call.scripts;
+        vm.watch.begin(&vm.lua, scripts, Running::Function, scripts.time_limit());
         let _running =
             scripts.begin(Kind::Function, worker(), Some((&which.function.name, which.command, which.words)));
         let (reads_only, allows_full) = (which.function.reads_only(), which.function.allows_full());
@@ -168,7 +168,7 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
             vm.watch.work(),
             call.effects.are_lengthy,
         );
-        vm.tidy(&scripts);
+        vm.tidy(scripts);
         replied
     });
     if let Err(text) = outcome {

@@ -80,7 +80,10 @@ impl Watch {
         let owed = || (Clock::system().thread_time() + limit, self.began.get() + limit * STRETCH_MAX);
         self.owed.set(worker().is_none().then(owed));
         self.limit_ms.set(limit.as_millis());
-        self.scripts.replace(Some((Arc::clone(scripts), scripts.kills(running.kind()))));
+        // Not cloned for each run: all threads would write to the same count.
+        let held = self.scripts.take().map(|(held, _)| held).filter(|held| Arc::ptr_eq(held, scripts));
+        self.scripts
+            .replace(Some((held.unwrap_or_else(|| Arc::clone(scripts)), scripts.kills(running.kind()))));
         self.work.take();
         collector::begin(lua);
         self.is_resp3.set(false);
