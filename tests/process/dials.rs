@@ -113,3 +113,51 @@ fn who_waits_on_a_connection_that_was_given_up_takes_nothing() {
     assert_eq!(client.call(&format!("RPUSH {queue} item")).expect("RPUSH").integer(), Some(1));
     assert_eq!(client.call(&format!("LLEN {queue}")).expect("LLEN").integer(), Some(1));
 }
+
+#[test]
+fn what_a_script_or_a_watch_saw_at_a_deposed_primary_does_not_count() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(3, &["--request-timeout", "60s"]);
+    let old = cluster.primary_of("k");
+    let others = [(old + 1) % 3, (old + 2) % 3];
+    let (mut client, mut other) = (cluster.client(old), cluster.client(others[0]));
+    client.patience(PATIENCE).expect("a deadline");
+
+    // Both stand behind a write to their partition that no copy gets.
+    cluster.network().set_between(&[old], &others, Way::Stalled);
+    let lines = ["SET {k}lost 1", "WATCH k", "EVAL return(redis.call('GET',KEYS[1])) 1 k"];
+    client.send(&lines.map(request).concat()).expect("sent");
+    wait::so("another node takes over", || {
+        cluster.cluster_port(others[0]).call("SET k new").is_ok_and(|reply| reply.is_ok())
+            || cluster.cluster_port(others[1]).call("SET k new").is_ok_and(|reply| reply.is_ok())
+    });
+    cluster.network().heal();
+
+    let [written, watched, read] = lines.map(|_| client.reply().expect("a reply"));
+    assert!(watched.is_ok() && read.text() == "new", "{watched:?} {read:?}");
+    // If the lease had run out before they came, all have run at the new primary.
+    let expected = if written.is_ok() { "mine" } else { "new" };
+    for line in ["MULTI", "SET k mine", "EXEC"] {
+        client.call(line).expect("a reply");
+    }
+    assert_eq!(other.call("GET k").expect("GET").text(), expected);
+}
+
+#[test]
+fn a_message_behind_a_write_waits_for_its_copy() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(2, &["--replica-timeout", "30s", "--request-timeout", "60s"]);
+    let [mut listener, mut writer, mut other] = [0; 3].map(|node| cluster.client(node));
+    let write = format!("SETNX {} held-back", cluster.key_of("k", 0));
+    listener.call("SUBSCRIBE news").expect("SUBSCRIBE");
+    cluster.network().hold_back(b"held-back");
+    let lines = [&write, "PUBLISH news second", "EVAL redis.call('PUBLISH','news','third') 0"];
+    writer.send(&lines.map(request).concat()).expect("sent");
+    wait::so("it has run", || {
+        other.call("INFO commandstats").expect("INFO").text().contains("cmdstat_setnx")
+    });
+    other.call("PUBLISH news first").expect("PUBLISH");
+    cluster.network().heal();
+    let heard = lines.map(|_| listener.reply().expect("a message").items()[2].text());
+    assert_eq!(heard, ["first", "second", "third"]);
+}

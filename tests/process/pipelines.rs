@@ -200,3 +200,48 @@ fn writes_behind_long_replies_of_another_node_run_though_their_client_is_gone() 
     away_from(&cluster, "{t}").send(pipeline.as_bytes()).expect("the pipeline");
     wait::so("all are counted", || client.call("GET {t}n").expect("GET").text() == "20");
 }
+
+#[test]
+fn rows_keep_to_their_database_also_when_that_is_swapped() {
+    let cluster = Cluster::start(2);
+    let mut client = cluster.client(0);
+    let mut each = |database: u8, line: &str| {
+        assert!(client.call(&format!("SELECT {database}")).expect("SELECT").is_ok());
+        let row: Vec<_> = (0..99).map(|key| words(&line.replace('#', &key.to_string()))).collect();
+        let mut replies = client.pipeline(&row).expect("replies");
+        replies.dedup();
+        replies
+    };
+    each(1, "SET k# one");
+    assert!(cluster.figure("commands_in_rows") > 0);
+    each(2, "SET k# two");
+    assert_eq!(
+        [0, 1, 2].map(|database| each(database, "GET k#")),
+        [[Reply::Null], ["one".into()], ["two".into()]]
+    );
+
+    assert!(cluster.client(0).call("SWAPDB 0 1").expect("SWAPDB").is_ok());
+    each(1, "SET k# new");
+    for (database, value) in [(0, "one"), (1, "new"), (2, "two")] {
+        assert_eq!(each(database, "GET k#"), [value.into()]);
+        assert_eq!(each(database, "GETRANGE k# 0 9"), [value.into()]);
+        assert_eq!(each(database, "MGET k# k0"), [Reply::Array(vec![value.into(); 2])]);
+    }
+}
+
+#[test]
+fn a_message_that_waits_for_a_write_is_not_overtaken_by_those_of_later_commands() {
+    let cluster = Cluster::start(2);
+    let node = cluster.primary_of("k");
+    let (mut listener, mut client) = (cluster.client(node), cluster.client(node));
+    listener.call("PSUBSCRIBE *").expect("PSUBSCRIBE");
+    for (events, later) in [("K", "MULTI; EVAL redis.call('PUBLISH','c','del') 1 k; EXEC"), ("Kg", "DEL k")] {
+        assert!(client.call(&format!("CONFIG SET notify-keyspace-events {events}")).expect("CONFIG").is_ok());
+        let lines: Vec<_> = format!("SET k 1; PUBLISH c first; {later}").split("; ").map(words).collect();
+        client.pipeline(&lines).expect("replies");
+        assert_eq!(
+            [(); 2].map(|()| listener.reply().expect("a message").items()[3].text()),
+            ["first", "del"]
+        );
+    }
+}

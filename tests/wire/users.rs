@@ -6,6 +6,8 @@ use korum_tests::harness::resp::{Connection, Reply};
 use korum_tests::harness::server::Server;
 use korum_tests::harness::wait;
 
+use crate::talk::lines;
+
 const NO_KEY: &str = "NOPERM No permissions to access a key";
 const NO_CHANNEL: &str = "NOPERM No permissions to access a channel";
 
@@ -210,4 +212,19 @@ fn nobody_locks_everybody_out() {
     assert!(ask(&mut root, "ACL SETUSER bob on >pw").is_ok());
     assert!(refused(&mut root, "ACL DELUSER bob root").starts_with("ERR then nobody could log in"));
     assert_eq!(ask(&mut root, "ACL USERS").items().len(), 3);
+}
+
+#[test]
+fn what_is_forbidden_is_refused_in_the_middle_of_a_row() {
+    let (_server, mut operator, mut bob) = with_user("~own:* %R~public %W~inbox +@all -setex");
+    let row = "SET own:a 1\nGET public\nSET inbox 1\nGET own:a\nGET own:a\n";
+    for line in
+        ["GET secret", "MGET inbox", "SET public 1", "SETEX own:a 9 1", "SET inbox 1 GET", "INCR public"]
+    {
+        bob.send(&lines(&format!("{row}{line}\n{row}"))).expect("sent");
+        let is_refused = |_: &usize| bob.reply().expect("a reply").text().starts_with("NOPERM");
+        assert_eq!((0..11).filter(is_refused).collect::<Vec<_>>(), [5], "{line}");
+    }
+    assert!(operator.figure("commands_in_rows") > 0);
+    assert_eq!(ask(&mut operator, "GET public"), Reply::Null);
 }

@@ -9,7 +9,7 @@ use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 use rand::SeedableRng;
 
-use super::super::unit::request_with;
+use super::super::unit::put_request;
 use super::{change, dump, fcall, fcall_ro, libraries, list, nested, stats};
 use crate::command::Allowance;
 use crate::command::{Call, Looks, Names, partition};
@@ -206,8 +206,10 @@ fn functions_run_as_in_redis() {
     assert_eq!(text(&room.run(internal, fcall)), "*4|:1|:1|*1|$1|a|*1|$1|b|");
     assert_eq!(text(&room.run(&[b"KORUM", b"FCALL-RO", b"x", b"n", b"0"], fcall_ro)), "-ERR syntax error|");
     with_args(&[b"fcall", b"f", b"1", b"k", b"a"], |args| {
+        let mut request = Rope::new();
+        put_request("FCALL-RO", 7, &[], args.tail(1), &Source::none(), &mut request);
         assert_eq!(
-            request_with(&[b"FCALL-RO", b"7"], args.tail(1), &Source::none()).into_bytes(),
+            request.into_bytes(),
             "*7\r\n$5\r\nKORUM\r\n$8\r\nFCALL-RO\r\n$1\r\n7\r\n$1\r\nf\r\n$1\r\n1\r\n$1\r\nk\r\n$1\r\na\r\n"
         );
     });

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use korum_protocol::command::CommandId;
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::resp::request::RequestParser;
@@ -13,7 +12,7 @@ use proptest::prelude::*;
 use rand::SeedableRng;
 
 use super::super::testing::NOW_MS;
-use super::super::unit::{UnitWriter, Watched, watch_request};
+use super::super::unit::{UnitWriter, Watched, put_watch};
 use super::super::{Allowance, Call, Looks, Names};
 use crate::dispatch::execute;
 use crate::env::random::Random;
@@ -75,10 +74,12 @@ impl Room {
     }
 
     fn watch(&mut self, key: &str) -> Watched {
-        let reply = self.run(CommandId::KorumWatch, &watch_request(0, std::iter::once(key.as_bytes())));
+        let mut request = Rope::new();
+        put_watch(0, std::iter::once(key.as_bytes()), &mut request);
+        let reply = self.run(CommandId::KorumWatch, request.copied());
         let numbers: Vec<u64> = reply.split([':', '|']).filter_map(|word| word.parse().ok()).collect();
         let [era, sequence, swaps] = numbers[..] else { panic!("{reply}") };
-        let key = Bytes::copy_from_slice(key.as_bytes());
+        let key = key.as_bytes().into();
         Watched { key, since: Position { era: Epoch(era), sequence }, swaps }
     }
 }

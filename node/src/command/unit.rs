@@ -9,13 +9,13 @@
 //! The watched keys follow, then the arguments of all commands, one command after the other, as they came in: so long
 //! ones are found in the request's buffer, and nothing is parsed twice.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, resolve};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::resp::Args;
-use korum_protocol::resp::decode::encode_request;
-use korum_protocol::resp::reply::encode_header;
+use korum_protocol::resp::reply::{decimal, encode_header};
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
+use smallvec::SmallVec;
 
 use super::{LENGTHY_BYTES, LENGTHY_ITEMS, Names};
 use crate::store::Source;
@@ -29,7 +29,7 @@ const WATCHED_BYTES: usize = 24;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watched {
     /// The key, as it would be stored if each database had the room of its number (`store::database`).
-    pub key: Bytes,
+    pub key: SmallVec<[u8; 64]>,
     /// Where its partition stood when it was watched.
     pub since: Position,
     /// How often databases had been swapped by then.
@@ -39,70 +39,82 @@ pub struct Watched {
 /// Collects the commands of a unit.
 #[derive(Default)]
 pub struct UnitWriter {
-    counts: Vec<u32>,
-    arguments: usize,
+    counts: Vec<usize>,
     body: Rope,
 }
 
 impl UnitWriter {
-    /// Appends commands of so many arguments each, which `put` appends as bulk strings.
-    pub fn push(&mut self, counts: impl IntoIterator<Item = usize>, put: impl FnOnce(&mut Rope)) {
-        for count in counts {
-            self.counts.push(count as u32);
-            self.arguments += count;
-        }
+    /// Appends a command of so many arguments, which `put` appends as bulk strings.
+    pub fn push(&mut self, count: usize, put: impl FnOnce(&mut Rope)) {
+        self.counts.push(count);
         put(&mut self.body);
     }
 
     /// Appends a command, whose words may be parts of `source`.
     pub fn push_words(&mut self, words: &[&[u8]], source: &Source) {
-        self.push([words.len()], |body| put_bulks(words.iter().copied(), source, body));
+        self.push(words.len(), |body| put_bulks(words.iter().copied(), source, body));
     }
 
     /// The whole request. `reads_only`: none of the commands writes.
     #[must_use]
     pub fn finish(self, slot: u16, watched: &[Watched], reads_only: bool) -> Rope {
-        let mut head = BytesMut::with_capacity(4 + WATCHED_BYTES * watched.len() + 4 * self.counts.len());
-        head.put_u32(watched.len() as u32);
-        for key in watched {
-            head.put_u64(key.since.era.0);
-            head.put_u64(key.since.sequence);
-            head.put_u64(key.swaps);
-        }
-        self.counts.iter().for_each(|&count| head.put_u32(count));
-        let name: &[u8] = if reads_only { b"EXEC-RO" } else { b"EXEC" };
-        let room = self.body.copied().len() + head.len() + 64 + 32 * watched.len();
-        let (mut request, none) = (Rope::from(BytesMut::with_capacity(room)), &Source::none());
-        encode_header(b'*', PREFIX + watched.len() + self.arguments, request.copied_mut());
-        put_bulks([b"KORUM", name, slot.to_string().as_bytes(), &head].into_iter(), none, &mut request);
-        put_bulks(watched.iter().map(|key| &key.key[..]), none, &mut request);
+        let room = self.body.copied().len() + 4 * self.counts.len() + 64 * (1 + watched.len());
+        let mut request = Rope::from(BytesMut::with_capacity(room));
+        put_front(slot, watched.iter(), self.counts.iter().copied(), reads_only, &mut request);
         request.append(&self.body);
         request
     }
 }
 
-/// The request that asks for the position from which on these keys are watched: `KORUM WATCH slot key …`.
-#[must_use]
-pub fn watch_request<'k>(slot: u16, keys: impl Iterator<Item = &'k [u8]>) -> Bytes {
-    let slot = slot.to_string();
-    let mut words: Vec<&[u8]> = vec![b"KORUM", b"WATCH", slot.as_bytes()];
-    keys.for_each(|key| words.push(key));
-    let mut request = BytesMut::new();
-    encode_request(&words, &mut request);
-    request.freeze()
+/// Appends all of a unit that stands before its commands, which have so many arguments each.
+pub fn put_front<'w>(
+    slot: u16,
+    watched: impl ExactSizeIterator<Item = &'w Watched> + Clone,
+    counts: impl Iterator<Item = usize> + Clone,
+    reads_only: bool,
+    out: &mut Rope,
+) {
+    let name: &[u8] = if reads_only { b"EXEC-RO" } else { b"EXEC" };
+    put_opening(name, slot, 1 + watched.len() + counts.clone().sum::<usize>(), out);
+    let head = out.copied_mut();
+    encode_header(b'$', 4 + WATCHED_BYTES * watched.len() + 4 * counts.clone().count(), head);
+    head.put_u32(watched.len() as u32);
+    for key in watched.clone() {
+        head.put_u64(key.since.era.0);
+        head.put_u64(key.since.sequence);
+        head.put_u64(key.swaps);
+    }
+    counts.for_each(|count| head.put_u32(count as u32));
+    head.put_slice(b"\r\n");
+    watched.for_each(|watched| put_word(&watched.key, out));
 }
 
-/// The request `KORUM head … tail …`, whose last arguments are a client's, and may be parts of `source`.
-#[must_use]
-pub fn request_with(head: &[&[u8]], tail: Args<'_>, source: &Source) -> Rope {
-    let head = || std::iter::once(&b"KORUM"[..]).chain(head.iter().copied());
-    let room =
-        head().chain(tail.iter().take(HELD_BYTES_MIN / 16)).map(|word| word.len() + 16).sum::<usize>() + 16;
-    let mut request = Rope::from(BytesMut::with_capacity(room.min(HELD_BYTES_MIN)));
-    encode_header(b'*', head().count() + tail.len(), request.copied_mut());
-    put_bulks(head(), source, &mut request);
-    put_args(tail, source, &mut request);
-    request
+/// Appends the request that asks for the position from which on these keys are watched: `KORUM WATCH slot key …`.
+pub fn put_watch<'k>(slot: u16, keys: impl ExactSizeIterator<Item = &'k [u8]>, out: &mut Rope) {
+    put_opening(b"WATCH", slot, keys.len(), out);
+    keys.for_each(|key| put_word(key, out));
+}
+
+/// Appends the request `KORUM name slot head … tail …`, whose last arguments are a client's, and may be parts of `source`.
+pub fn put_request(name: &str, slot: u16, head: &[&[u8]], tail: Args<'_>, source: &Source, out: &mut Rope) {
+    put_opening(name.as_bytes(), slot, head.len() + tail.len(), out);
+    put_bulks(head.iter().copied(), source, out);
+    put_args(tail, source, out);
+}
+
+/// Appends `KORUM name slot`, of a request with so many `more` arguments.
+fn put_opening(name: &[u8], slot: u16, more: usize, out: &mut Rope) {
+    encode_header(b'*', 3 + more, out.copied_mut());
+    out.extend_from_slice(b"$5\r\nKORUM\r\n");
+    put_word(name, out);
+    put_word(decimal(slot.into(), &mut [0; 20]), out);
+}
+
+/// Appends a copy of an argument, as a bulk string.
+pub fn put_word(word: &[u8], out: &mut Rope) {
+    encode_header(b'$', word.len(), out.copied_mut());
+    out.extend_from_slice(word);
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Appends arguments of one request as bulk strings. Long ones, and megabytes of short ones, are held where `source` has them;
@@ -204,6 +216,7 @@ impl<'a> Unit<'a> {
 
 #[cfg(test)]
 mod tests {
+    use korum_protocol::resp::decode::encode_request;
     use korum_protocol::resp::request::{Parsed, RequestLimits, RequestParser};
     use proptest::prelude::*;
 
@@ -221,8 +234,9 @@ mod tests {
         encode_request(&vec!["$".repeat(5000); 500], &mut came);
         let source = Source::of(came.freeze());
         let tail = parser.whole(source.buffer()).expect("a request").tail(2);
-        let (held, copied) =
-            (request_with(&[b"X"], tail, &source), request_with(&[b"X"], tail, &Source::none()));
+        let (mut held, mut copied) = (Rope::new(), Rope::new());
+        put_request("X", 0, &[], tail, &source, &mut held);
+        put_request("X", 0, &[], tail, &Source::none(), &mut copied);
         assert!(held.copied().len() < 99 && held.flat() == copied.flat());
     }
 
@@ -255,7 +269,7 @@ mod tests {
             prop_assert_eq!(found, commands);
             let found: Vec<Watched> = unit
                 .watched()
-                .map(|(key, since, swaps)| Watched { key: Bytes::copy_from_slice(key), since, swaps })
+                .map(|(key, since, swaps)| Watched { key: key.into(), since, swaps })
                 .collect();
             prop_assert_eq!(found, watched);
         }

@@ -4,7 +4,7 @@
 //! Not here: waiting for them (`finish`).
 
 use bytes::BytesMut;
-use korum_protocol::resp::{Reply, ReplyDecoder, ReplyWriter};
+use korum_protocol::resp::{self, Reply, ReplyDecoder, ReplyWriter};
 use korum_protocol::rope::{Mark, Rope};
 
 use super::batch::Batch;
@@ -21,20 +21,19 @@ impl Batch {
     /// Every reply is in `out` as it stands.
     #[must_use]
     pub fn is_plain(&self) -> bool {
-        self.tasks.is_empty()
-            && self
-                .commands
-                .iter()
-                .all(|it| it.failure.is_none() && it.combine == Combine::InPlace && !it.is_muted)
+        self.tasks.is_empty() && self.commands.iter().all(CommandReply::is_plain)
     }
 
-    /// The replies of a plain batch that holds no string, one for each command.
-    pub fn flat_replies(&self) -> Option<impl Iterator<Item = &[u8]>> {
+    /// The replies of a batch that holds no string and is plain but for commands that are handed back, which have none.
+    pub fn flat_replies(&self) -> Option<impl Iterator<Item = Option<&[u8]>>> {
         let from = |start| self.out.copied_since(start);
         let rests = self.commands.iter().skip(1).map(move |next| from(next.start).len()).chain([0]);
-        let replies = self.commands.iter().map(move |command| from(command.start)).zip(rests);
-        (self.is_plain() && self.out.is_flat())
-            .then(|| replies.map(|(reply, rest)| &reply[..reply.len() - rest]))
+        let replies = self.commands.iter().zip(rests).map(move |(command, rest)| {
+            let reply = from(command.start);
+            command.failure.is_none().then(|| &reply[..reply.len() - rest])
+        });
+        let is_flat = |command: &CommandReply| command.is_plain() || command.failure == Some(Failure::Again);
+        (self.tasks.is_empty() && self.out.is_flat() && self.commands.iter().all(is_flat)).then_some(replies)
     }
 
     /// The replies of a plain batch.
@@ -98,6 +97,7 @@ impl Batch {
     pub fn forget_replies(&mut self) {
         if !self.is_unfinished() {
             self.out.clear();
+            self.own.reads.clear();
             return self.tasks.clear();
         }
         for task in self.tasks.iter_mut().take_while(|task| task.command < self.part.end) {
@@ -255,7 +255,7 @@ pub(super) fn decoded(reply: &Rope) -> Option<Reply> {
 /// The number of an integer reply.
 pub(super) fn integer(reply: &[u8]) -> Option<i64> {
     let digits = reply.strip_prefix(b":")?.strip_suffix(b"\r\n")?;
-    std::str::from_utf8(digits).ok()?.parse().ok()
+    resp::integer(digits)
 }
 
 #[cfg(test)]

@@ -22,9 +22,9 @@ use rand::RngExt;
 
 use super::blocking::park::{Outcome, Parking};
 use super::caller::Caller;
-use super::fan::Unjoined;
 use super::means::Means;
 use super::notable::Sampler;
+use super::own::{Own, Unjoined};
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::room::{RoomMade, Which, allowance};
@@ -88,6 +88,8 @@ pub struct Batch {
     pub(super) kept: Vec<Arc<Request>>,
     /// Answers that are still to be written, each for a task.
     pub(super) later: Vec<(usize, Later)>,
+    /// The requests that this node has written for it.
+    pub(super) own: Own,
     /// Of the last task.
     pub(super) unjoined: Option<Unjoined>,
     /// The first command that stands in line.
@@ -153,6 +155,7 @@ impl Batch {
             effects: Effects::default(),
             kept: Vec::new(),
             later: Vec::new(),
+            own: Own::default(),
             unjoined: None,
             wanted: None,
             turn: None,
@@ -190,6 +193,7 @@ impl Batch {
         self.tasks.clear();
         self.kept.clear();
         self.later.clear();
+        self.own.reads.clear();
         self.unjoined = None;
         self.wanted = None;
         self.room_made = None;
@@ -230,6 +234,7 @@ impl Batch {
         self.scratch = Rope::new();
         self.commands = Vec::new();
         self.tasks = Vec::new();
+        self.own = Own::default();
         self.operations = Vec::new();
         self.published = Vec::new();
     }
@@ -300,6 +305,12 @@ impl Batch {
             is_muted: false,
             counted: Counted::Nothing,
         });
+    }
+
+    /// The command that was opened last, which has neither tasks nor operations, is no part of the batch after all.
+    pub(super) fn take_back(&mut self) {
+        let undone = self.commands.pop().expect("a command was opened");
+        self.out.truncate(undone.start);
     }
 
     /// Throws the reply of the command that was opened last away.
@@ -439,7 +450,7 @@ impl Batch {
 
     /// What was postponed last has run already: its reply is in `scratch`.
     pub(super) fn answer_last(&mut self) {
-        let reply = std::mem::take(&mut self.scratch);
+        let reply = self.own.take_reply(&mut self.scratch);
         if let Some(task) = self.tasks.last_mut() {
             task.state = TaskState::Done(reply);
         }

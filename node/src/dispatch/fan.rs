@@ -1,115 +1,28 @@
-//! Requests of Korum's own, each to one partition, that together are a command.
+//! Requests to many partitions that together are a command.
 //!
 //! For: asking a partition here and now if it is served here, and else as a task like any other, so that forwards, moves and
 //! failovers in between are nobody's special case.
-//! Not here: what is asked (`everywhere`, `transaction`, `scripts`), what the answers make together (`assemble`).
+//! Not here: what is asked (`everywhere`), a request that is a whole command (`own`), what the answers make together (`assemble`).
 
-use std::mem::replace;
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
-use korum_protocol::command::{CommandSpec, lookup, resolve};
+use korum_protocol::command::CommandSpec;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::Args;
-use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::reply::decimal;
-use korum_protocol::resp::request::RequestParser;
-use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
+use super::assemble;
 use super::batch::Batch;
 use super::caller::Caller;
+use super::own::command_of;
 use super::parts::{Combine, Into, TaskRequest};
-use super::{assemble, reader};
-use crate::command::LENGTHY_BYTES;
-use crate::executor::aside_if;
 use crate::node::Node;
-use crate::store::Source;
 
-/// What most partitions answer is shorter.
-const ANSWER_BYTES: usize = 64;
 /// Replies of partitions that have nothing to tell.
 const NOTHING: &[u8] = b"*0\r\n";
 const NO_KEYS: &[u8] = b"*2\r\n:-1\r\n*0\r\n";
 const OK: &[u8] = b"+OK\r\n";
-
-/// Runs a request of Korum's own on a partition, as a part of the opened command: here and now, or as a task.
-pub(super) fn submit(
-    batch: &mut Batch,
-    node: &Node,
-    view: &View,
-    partition: PartitionId,
-    request: Bytes,
-    caller: Caller,
-) {
-    let mut parser = RequestParser::unlimited();
-    let args = parser.whole(&request).expect("a request that was just encoded");
-    let spec = command_of(&args);
-    let is_here = view.row(partition).primary == Some(node.id());
-    batch.scratch.clear();
-    let is_done = is_here && batch.execute(node, partition, spec, &args, caller, Into::Scratch);
-    batch.postpone(spec, partition, TaskRequest::Part(request), false);
-    if is_done {
-        batch.answer_last();
-    }
-}
-
-/// The same for one that may hold long strings. If joining them is lengthy, that is left to [`Batch::join_request`], and
-/// the batch takes no more commands.
-pub(super) fn submit_rope(
-    batch: &mut Batch,
-    node: &Node,
-    view: &View,
-    partition: PartitionId,
-    request: Rope,
-    caller: Caller,
-) {
-    if request.is_flat() {
-        submit(batch, node, view, partition, request.into_bytes(), caller);
-    } else if request.len() < LENGTHY_BYTES {
-        let joined = Source::joined(request);
-        let (request, outer) = (joined.buffer().clone(), replace(&mut batch.means.source, joined));
-        submit(batch, node, view, partition, request, caller);
-        batch.means.source = outer;
-    } else {
-        // Nobody asks which command it is before it has been read.
-        let any = lookup(b"exec").expect("it is in the table");
-        batch.postpone(any, partition, TaskRequest::Whole, false);
-        let is_here = view.row(partition).primary == Some(node.id());
-        batch.unjoined = Some(Unjoined { request, is_here });
-    }
-}
-
-/// The request of a batch's last task, while it is in pieces.
-pub(super) struct Unjoined {
-    request: Rope,
-    /// It will run on this node, as a lengthy command.
-    pub is_here: bool,
-}
-
-impl Batch {
-    /// Makes one buffer of the request that is in pieces, where nobody waits for that. From then on it is the source.
-    /// Its bytes, if there is one.
-    pub(super) async fn join_request(&mut self) -> Option<usize> {
-        let request = self.unjoined.take()?.request;
-        let bytes = request.len();
-        let (request, joined) = aside_if(true, || {
-            let joined = Source::joined(request);
-            (reader::parse(joined.buffer()).expect("a request that was just encoded"), joined)
-        })
-        .await;
-        let spec = command_of(&request.args());
-        self.keep(request.into());
-        let task = self.tasks.last_mut().expect("it has closed the batch");
-        (task.spec, task.request) = (spec, TaskRequest::Part(joined.buffer().clone()));
-        self.means.source = joined;
-        Some(bytes)
-    }
-}
-
-fn command_of(args: &Args<'_>) -> &'static CommandSpec {
-    resolve(args).expect("what nodes tell each other is in the table")
-}
 
 /// `KORUM word partition …`, for one partition after the other.
 struct Question {
@@ -168,12 +81,9 @@ impl Fan<'_> {
         let is_here = self.view.row(partition).primary == Some(self.node.id());
         let (spec, args) = question.to(partition);
         self.batch.scratch.clear();
-        self.batch.scratch.copied_mut().reserve(ANSWER_BYTES);
         if !(is_here && self.batch.execute(self.node, partition, spec, &args, self.caller, Into::Scratch)) {
-            let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
-            let mut request = BytesMut::new();
-            encode_request(&words, &mut request);
-            return self.batch.postpone(spec, partition, TaskRequest::Part(request.freeze()), false);
+            let request = self.batch.own.encode(&args);
+            return self.batch.postpone(spec, partition, TaskRequest::Part(request), false);
         }
         let reply = self.batch.scratch.copied();
         match combine {
@@ -203,7 +113,7 @@ mod tests {
             let (spec, args) = question.to(partition);
             let words: Vec<_> = args.iter().map(String::from_utf8_lossy).collect();
             assert_eq!(words.join(" "), format!("KORUM PART {partition} SCAN 0 10"));
-            assert_eq!(spec.name, resolve(&args).map(|spec| spec.name).unwrap());
+            assert_eq!(spec.full_name, "korum|part");
         }
     }
 }

@@ -31,13 +31,13 @@ use korum_protocol::rope::Rope;
 use super::assemble::decoded;
 use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
-use super::fan::submit_rope;
 use super::keyless::Asker;
+use super::own;
 use super::repeat::repeat_internal;
 use super::route::Port;
 use super::scripts::{self, NOT_BUSY};
 use crate::command::key::rdb;
-use crate::command::unit::{Unit, request_with};
+use crate::command::unit::{Unit, put_request};
 use crate::command::{function, subcommand};
 use crate::env::Tick;
 use crate::net::forward::Answer;
@@ -102,9 +102,10 @@ fn fcall(
         return Err(KEY_TOO_LONG.into());
     }
     let partition = scripts::partition_of(node, view, caller, &keys)?;
-    let (name, slot) = (if reads_only { "FCALL-RO" } else { "FCALL" }, slot_of(&args[3]).to_string());
-    let request = request_with(&[name.as_bytes(), slot.as_bytes()], args.tail(1), &batch.means.source);
-    submit_rope(batch, node, view, partition, request, caller);
+    let (name, slot) = (if reads_only { "FCALL-RO" } else { "FCALL" }, slot_of(&args[3]));
+    own::run(batch, node, view, partition, caller, |source, out| {
+        put_request(name, slot, &[], args.tail(1), source, out)
+    });
     Ok(())
 }
 

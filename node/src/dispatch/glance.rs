@@ -207,7 +207,7 @@ impl Glancer {
     /// Where a partition stands, if this node is its primary and a read of the key has nothing to wait for.
     #[inline]
     fn settled_position(&mut self, partition: &Partition, place: Place<'_>) -> Option<Position> {
-        let primary = admitting_reads(&partition.role, &partition.keyspace, place)?;
+        let primary = admitting_reads(&partition.role, &partition.keyspace, 0, place)?;
         if primary.settlement(&mut self.waits) != Settlement::Done {
             self.waits.clear();
             return None;

@@ -16,6 +16,7 @@
 //! out by `notable`; what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
 //! `publish`; new values of settings take effect in `settings`.
+//! Transactions and scripts reach their partitions as requests of the node's `own`; a blocking pop and `WATCH` are tried `at_once`.
 
 pub mod caller;
 pub mod admit;
@@ -36,6 +37,7 @@ pub mod glance;
 mod forwarded;
 mod split;
 pub mod slices;
+mod own;
 mod fan;
 pub mod everywhere;
 pub mod others;
@@ -44,6 +46,7 @@ pub mod databases;
 mod keys;
 pub mod blocking;
 pub mod transaction;
+pub mod at_once;
 pub mod publish;
 pub mod track;
 pub mod scripts;

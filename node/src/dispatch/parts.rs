@@ -28,6 +28,11 @@ pub(super) struct CommandReply {
 }
 
 impl CommandReply {
+    /// Its reply is what stands in the batch, with those of its tasks.
+    pub fn is_plain(&self) -> bool {
+        self.failure.is_none() && self.combine == Combine::InPlace && !self.is_muted
+    }
+
     /// A failure that may hide a write outweighs one that does not.
     pub fn fail(&mut self, failure: Failure) {
         if self.failure != Some(Failure::Unknown) {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use korum_protocol::command::{CommandId, CommandSpec, Flags};
+use korum_protocol::command::{CommandId, CommandSpec, Group};
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
@@ -27,8 +27,10 @@ use super::caller::Caller;
 use super::keyless::Asker;
 use super::parts::Combine;
 use super::route::{NOT_SERVED, Port, Route, route};
+use super::transaction::{self, Transaction};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
+use crate::command::unit::put_word;
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
@@ -134,7 +136,7 @@ impl Batch {
     /// the batch is finished.
     fn publish(&mut self, node: &Node, view: &View, is_shard: bool, args: &Args<'_>, caller: Caller) {
         let has_others = caller.port != Port::Forwarded && others(node, view).next().is_some();
-        let is_late = self.has_tasks();
+        let is_late = self.has_tasks() || caller.port != Port::Forwarded && !self.waits.is_empty();
         if !has_others && !is_late && !node.clients.hub.has_listeners(is_shard) {
             return self.reply(caller.version).integer(0);
         }
@@ -163,10 +165,14 @@ impl Batch {
     }
 
     /// A subscription must not get what was published before it, and one that ends must get it: so the batch ends
-    /// before such a command.
+    /// before such a command. So it does before one that may send messages itself, which go out at once: a script, and a
+    /// write while events are told.
     #[must_use]
-    pub fn ends_before(&self, spec: &CommandSpec) -> bool {
-        self.has_published() && spec.flags.contains(Flags::PUBSUB) && pubsub::subscription(spec.id).is_some()
+    pub fn ends_before(&self, spec: &CommandSpec, queued: &Transaction) -> bool {
+        let runs_script =
+            || spec.group == Group::Scripting || spec.id == CommandId::Exec && queued.has_script();
+        let has_events = || self.effects.notices.wants_any() && transaction::writes(spec, queued);
+        self.has_published() && (pubsub::subscription(spec.id).is_some() || runs_script() || has_events())
     }
 
     /// Adds what other nodes have counted.
@@ -283,9 +289,7 @@ pub fn tell_events(node: &Node, peer: Option<NodeId>) {
     let mut request = Rope::new();
     encode_header(b'*', 3, request.copied_mut());
     for word in [&b"EVENTS"[..], b"are", value.as_bytes()] {
-        encode_header(b'$', word.len(), request.copied_mut());
-        request.extend_from_slice(word);
-        request.extend_from_slice(b"\r\n");
+        put_word(word, &mut request);
     }
     match peer {
         None => node.forwards().tell_all(&request),
@@ -333,11 +337,10 @@ fn frame(published: &[Published]) -> (Rope, usize) {
 fn encode(message: &Message, out: &mut Rope) {
     let name: &'static [u8] = if message.is_shard { b"SPUBLISH" } else { b"PUBLISH" };
     encode_header(b'*', 3, out.copied_mut());
-    for word in [&name.into(), &message.channel, &message.payload] {
-        encode_header(b'$', word.len(), out.copied_mut());
-        out.push(word.clone());
-        out.extend_from_slice(b"\r\n");
-    }
+    let mut writer = ReplyWriter::holding(out, ProtocolVersion::Resp2);
+    writer.bulk(name);
+    writer.bulk_held(&message.channel);
+    writer.bulk_held(&message.payload);
 }
 
 /// Other nodes that are up.
@@ -392,9 +395,7 @@ pub(super) async fn ask(
     let mut request = Rope::new();
     encode_header(b'*', args.len(), request.copied_mut());
     for word in args.iter() {
-        encode_header(b'$', word.len(), request.copied_mut());
-        request.extend_from_slice(word);
-        request.extend_from_slice(b"\r\n");
+        put_word(word, &mut request);
     }
     let mut mine = BytesMut::new();
     pubsub::pubsub(spec, *args, hub, &mut ReplyWriter::new(&mut mine, ProtocolVersion::Resp2));

@@ -16,7 +16,7 @@ use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
 use super::forwarded::is_unit;
 use super::parts::{Operation, Task, TaskRequest, TaskState};
-use super::{everywhere, fan};
+use super::{everywhere, own};
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::node::Node;
@@ -82,6 +82,9 @@ impl Batch {
 
     /// The request that stands for a whole command, and its partition: `EXEC`, `WATCH`, `EVAL`.
     fn internal_of(&self, command: usize) -> Option<(PartitionId, Bytes)> {
+        if let Some((_, partition, request)) = self.own.reads.iter().find(|(read, ..)| *read == command) {
+            return Some((*partition, request.clone()));
+        }
         let task = self.tasks.iter().find(|task| task.command == command)?;
         match &task.request {
             TaskRequest::Part(request) if is_unit(task.spec.id) => Some((task.partition, request.clone())),
@@ -124,7 +127,7 @@ pub(super) async fn repeat_internal(
     while node.clock().now() < deadline {
         batch.begin(node);
         batch.open(0..0, caller);
-        fan::submit(&mut batch, node, &node.view(), partition, request.clone(), caller);
+        own::submit(&mut batch, node, &node.view(), partition, request.clone(), caller);
         batch.finish(node, &[], deadline).await;
         if batch.to_repeat().next().is_none() {
             let mut reply = Rope::new();

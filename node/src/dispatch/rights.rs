@@ -11,10 +11,26 @@ use korum_protocol::acl::Users;
 use korum_protocol::command::{CommandSpec, lookup};
 use korum_protocol::resp::Args;
 
+use super::short::Requests;
 use crate::acl::log::Denied;
 use crate::net::clients::{Client, Flag, Registry, Unblock};
 use crate::net::session::Session;
 use crate::node::Node;
+
+/// Would [`check`] let the command through? Nothing is noted.
+#[must_use]
+#[inline]
+pub fn allow(session: &Session, spec: &CommandSpec, args: &Args<'_>) -> bool {
+    !session.is_restricted || session.user().rules.check(spec, args).is_ok()
+}
+
+/// Ends a row before the first request that its user may not run.
+#[inline]
+pub fn keep_allowed(session: &Session, row: &mut Requests<'_>) {
+    if session.is_restricted {
+        row.truncate(row.iter().take_while(|(_, request)| session.user().rules.allow_short(request)).count());
+    }
+}
 
 /// Lets the command through, or says why not.
 ///

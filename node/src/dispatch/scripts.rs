@@ -15,19 +15,18 @@ use korum_protocol::command::{CommandId, CommandSpec, lookup};
 use korum_protocol::limits::KEY_BYTES_MAX;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::reply::decimal;
 use korum_protocol::resp::{Args, Reply, ReplyWriter};
 use korum_protocol::rope::Rope;
 
 use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
-use super::fan::submit_rope;
 use super::keyless::{self, Asker};
+use super::own;
 use super::route::{NOT_SERVED, Route, route};
 use super::{others, transaction};
 use crate::command::script::{NO_SCRIPT, count_keys, nested};
 use crate::command::subcommand;
-use crate::command::unit::request_with;
+use crate::command::unit::put_request;
 use crate::env::random::random;
 use crate::node::Node;
 use crate::script::cache::{Kind, SCRIPT_BYTES_MAX, hex_digits, parse_hex};
@@ -120,10 +119,10 @@ fn eval(
         }
     };
     let name = if matches!(id, CommandId::EvalRo | CommandId::EvalShaRo) { "EVAL-RO" } else { "EVAL" };
-    let (mut digits, digest) = ([0; 20], hex_digits(&digest));
-    let head = [name.as_bytes(), decimal(slot.into(), &mut digits), &digest, source];
-    let request = request_with(&head, args.tail(2), &batch.means.source);
-    submit_rope(batch, node, view, partition, request, caller);
+    let head = [&hex_digits(&digest), source];
+    own::run(batch, node, view, partition, caller, |input, out| {
+        put_request(name, slot, &head, args.tail(2), input, out)
+    });
     Ok(())
 }
 

@@ -28,7 +28,7 @@ use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::credit::Balance;
 use crate::replication::primary::{Admission, Primary};
-use crate::store::database::MARK;
+use crate::store::database::{presumed, split};
 use crate::store::keyspace::{Place, Seen, seconds};
 use crate::store::limit::Room;
 use crate::store::partition::Role;
@@ -45,15 +45,21 @@ pub(super) type Places = SmallVec<[(PartitionId, HashPosition); AT_ONCE]>;
 /// Where those keys stand that this node serves.
 pub fn places_here(
     requests: &Requests<'_>,
+    database: u8,
     node: &Node,
     view: &View,
 ) -> impl Iterator<Item = (PartitionId, HashPosition)> {
-    requests.iter().filter_map(|(_, request)| find(request, node, view).ok())
+    requests.iter().filter_map(move |(_, request)| find(request, database, node, view).ok())
 }
 
 /// Where the key of a request stands, or else the partition, which this node does not serve.
 #[inline(always)]
-fn find(request: &Short<'_>, node: &Node, view: &View) -> Result<(PartitionId, HashPosition), PartitionId> {
+fn find(
+    request: &Short<'_>,
+    database: u8,
+    node: &Node,
+    view: &View,
+) -> Result<(PartitionId, HashPosition), PartitionId> {
     let (store, id) = (node.store(), view.partition_of_slot(slot_of(request.key)));
     if !store.is_served(id) {
         fetch_route(view, id);
@@ -61,7 +67,7 @@ fn find(request: &Short<'_>, node: &Node, view: &View) -> Result<(PartitionId, H
     }
     // It comes while the next keys are hashed.
     store.fetch(id, request.value.is_some());
-    Ok((id, store.position(request.key)))
+    Ok((id, store.presumed_position(database, request.key)))
 }
 
 /// Asks for who serves a partition: the map is too large to stay in a processor's caches.
@@ -79,14 +85,14 @@ impl Batch {
         is_free && caller.marks_access && !self.effects.notices.wants_any()
     }
 
-    /// Runs requests of a client that has chosen database 0, or leaves them to the node that serves them, up to the first
+    /// Runs requests that their client has the right to, or leaves them to the node that serves them, up to the first
     /// that is not as simple as it looked; how many those are. Only where [`Self::takes_short_rows`].
     pub fn run_short(&mut self, node: &Node, view: &View, requests: &Requests<'_>, caller: Caller) -> usize {
         debug_assert!(self.takes_short_rows(caller));
         // Asked once: a map may come in force meanwhile.
         let (mut found, mut here, mut written) = ([Err(0); AT_ONCE], Places::new(), None);
         for ((_, request), found) in requests.iter().zip(&mut found) {
-            *found = find(request, node, view);
+            *found = find(request, caller.database, node, view);
             let Ok(place) = *found else { continue };
             here.push(place);
             if let Some(value) = request.value {
@@ -121,7 +127,8 @@ impl Batch {
                 }
                 Err(_) => break,
             };
-            let place = Place { key: request.key, position };
+            let mut spare = None;
+            let place = Place { key: presumed(caller.database, request.key, &mut spare), position };
             let Some(partition) = row.partition(count) else { break };
             self.open(range.clone(), caller);
             if request.command == CommandId::MGet {
@@ -132,8 +139,7 @@ impl Batch {
                 Some(value) => self.set(node, partition, id, place, value, request),
             };
             if !is_done {
-                let undone = self.commands.pop().expect("it was just opened");
-                self.out.truncate(undone.start);
+                self.take_back();
                 break;
             }
             count += 1;
@@ -170,7 +176,8 @@ impl Batch {
         caller: Caller,
     ) -> bool {
         let partition = &mut **partition;
-        let Some(primary) = admitting_reads(&partition.role, &partition.keyspace, place) else {
+        let Some(primary) = admitting_reads(&partition.role, &partition.keyspace, caller.database, place)
+        else {
             return false;
         };
         let mut reply = ReplyWriter::holding(&mut self.out, caller.version);
@@ -210,7 +217,7 @@ impl Batch {
         if !is_unheeded
             || primary.admits(true) != Admission::Ready
             || !primary.has_credit(Balance::Good)
-            || !is_stored_as_named(partition.keyspace.databases.room(0), place)
+            || !partition.keyspace.databases.is_presumed_rightly(self.last().caller.database, place.key)
         {
             return false;
         }
@@ -246,25 +253,21 @@ impl Batch {
         self.operations.push(Operation { command: self.commands.len() - 1, partition, position, is_write });
         (self.executed_by, self.is_confirmed) = (self.run, false);
         if self.sampler.is_due(&mut self.means.random) {
-            node.stats.of(worker_number()).note_key(key, 0, node.clock().now());
+            let (database, name) = split(key);
+            node.stats.of(worker_number()).note_key(name, database, node.clock().now());
         }
     }
 }
 
-/// The primary of a partition, if that is this node and a key of database 0 may be read there as it is named.
+/// The primary of a partition, if that is this node and a key of a database may be read at the place that is presumed.
 #[inline]
 pub(super) fn admitting_reads<'a>(
     role: &'a Role,
     keyspace: &Keyspace,
+    database: u8,
     place: Place<'_>,
 ) -> Option<&'a Primary> {
     let Role::Primary(primary) = role else { return None };
     let admits = primary.admits(false) == Admission::Ready;
-    (admits && is_stored_as_named(keyspace.databases.room(0), place)).then_some(primary)
-}
-
-/// Whether a key has in the store the name that the client gave it.
-#[inline]
-fn is_stored_as_named(room: u8, place: Place<'_>) -> bool {
-    room == 0 && place.key.first().is_some_and(|&first| first != MARK)
+    (admits && keyspace.databases.is_presumed_rightly(database, place.key)).then_some(primary)
 }

@@ -8,12 +8,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Args;
-use korum_protocol::resp::decode::encode_request;
 use korum_protocol::rope::Rope;
 
 use smallvec::SmallVec;
@@ -26,11 +24,15 @@ use super::room::longest_answer;
 use super::route::NOT_SERVED;
 use super::short::{Places, fetch_route};
 use crate::node::Node;
+use crate::store::database::presumed;
 use crate::store::keyspace::Place;
 use crate::store::row::AT_ONCE;
 
 /// What a key takes that is read in a row, with its share of the parsing.
 const READ: Duration = Duration::from_nanos(400);
+
+/// Fewer keys gain nothing by being fetched together: the first one was with those of the commands around it.
+const WARMED_MIN: usize = 3;
 
 /// Splits the opened command, whose keys are in different slots.
 pub(super) fn split(
@@ -115,7 +117,7 @@ impl Whole<'_> {
     fn read_row(&self, batch: &mut Batch, keys: &[Key]) -> usize {
         let places = self.places_here(keys);
         let mut row = self.node.store().hold(&places, false);
-        if self.caller.database != 0 || !batch.takes_short_rows(self.caller) || batch.is_given_up() {
+        if !batch.takes_short_rows(self.caller) || batch.is_given_up() {
             return 0;
         }
         let mut count = 0;
@@ -124,7 +126,11 @@ impl Whole<'_> {
                 self.postpone(batch, key);
                 continue;
             }
-            let place = Place { key: &self.args[key.at], position: places[count].1 };
+            let mut spare = None;
+            let place = Place {
+                key: presumed(self.caller.database, &self.args[key.at], &mut spare),
+                position: places[count].1,
+            };
             let held = row.partition(count);
             if !held.is_some_and(|held| batch.get(self.node, held, key.partition, place, self.caller)) {
                 return done;
@@ -137,9 +143,11 @@ impl Whole<'_> {
 
     /// Runs any other, whose parts answer numbers or `OK`.
     fn sum_up(&self, batch: &mut Batch, keys: &[Key]) {
-        let mut sum = 0;
+        let (mut sum, tasks) = (0, batch.tasks.len());
         for keys in keys.chunks(AT_ONCE) {
-            self.node.store().warm(&self.places_here(keys), self.spec.flags.contains(Flags::WRITE));
+            if keys.len() >= WARMED_MIN {
+                self.node.store().warm(&self.places_here(keys), self.spec.flags.contains(Flags::WRITE));
+            }
             for &key in keys {
                 if !self.run(batch, key) {
                     continue;
@@ -153,8 +161,12 @@ impl Whole<'_> {
                 }
             }
         }
-        batch.last().combine =
-            if self.spec.id == CommandId::MSet { Combine::AllOk } else { Combine::Sum(sum) };
+        match (self.spec.id, batch.tasks.len() > tasks) {
+            (CommandId::MSet, true) => batch.last().combine = Combine::AllOk,
+            (CommandId::MSet, false) => batch.reply(self.caller.version).ok(),
+            (_, true) => batch.last().combine = Combine::Sum(sum),
+            (_, false) => batch.reply(self.caller.version).integer(sum),
+        }
     }
 
     /// Runs the part of a key, whose reply is in the batch's scratch then; false if it is left as a task.
@@ -179,12 +191,7 @@ impl Whole<'_> {
                 let in_input = |range: &Range<usize>| start + range.start..start + range.end;
                 TaskRequest::Words(ranges.iter().map(in_input).collect())
             }
-            _ => {
-                let words: SmallVec<[&[u8]; 3]> = part.iter().collect();
-                let mut request = BytesMut::new();
-                encode_request(&words, &mut request);
-                TaskRequest::Part(request.freeze())
-            }
+            _ => TaskRequest::Part(batch.own.encode(&part)),
         };
         batch.postpone(self.spec, key.partition, request, self.spec.id == CommandId::MGet);
     }
@@ -203,7 +210,7 @@ impl Whole<'_> {
         let store = self.node.store();
         let place = |key: &Key| {
             store.fetch(key.partition, false);
-            (key.partition, store.position(&self.args[key.at]))
+            (key.partition, store.presumed_position(self.caller.database, &self.args[key.at]))
         };
         keys.iter().filter(|key| self.is_here(**key)).map(place).collect()
     }

@@ -134,6 +134,7 @@ impl Ahead {
     pub(super) fn keys(
         &self,
         input: &[u8],
+        database: u8,
         view: &View,
         node: &Node,
     ) -> impl Iterator<Item = (PartitionId, HashPosition)> {
@@ -142,7 +143,9 @@ impl Ahead {
             let key = &input[head.start + key.start..head.start + key.end];
             let partition = view.partition_of_slot(head.slot.unwrap_or_else(|| slot_of(key)));
             fetch_route(view, partition);
-            node.store().is_served(partition).then(|| (partition, node.store().position(key)))
+            node.store()
+                .is_served(partition)
+                .then(|| (partition, node.store().presumed_position(database, key)))
         })
     }
 
@@ -152,11 +155,11 @@ impl Ahead {
     }
 
     /// Brings what a row's keys lead to nearer. `input` is what was parsed.
-    pub(super) fn warm(&self, input: &[u8], view: &View, node: &Node) {
+    pub(super) fn warm(&self, input: &[u8], database: u8, view: &View, node: &Node) {
         if !self.is_row() {
             return;
         }
-        let wanted: SmallVec<[_; AT_ONCE]> = self.keys(input, view, node).collect();
+        let wanted: SmallVec<[_; AT_ONCE]> = self.keys(input, database, view, node).collect();
         let is_write = |head: &Head| head.spec.is_some_and(|spec| spec.flags.contains(Flags::WRITE));
         node.store().warm(&wanted, self.heads.iter().any(is_write));
     }

@@ -296,6 +296,7 @@ impl Connection {
             }
         }
         std::mem::swap(&mut self.output, self.batch.plain_mut());
+        self.batch.forget_replies();
         self.pace();
     }
 

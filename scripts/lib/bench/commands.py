@@ -21,6 +21,7 @@ GET s:#
 GET missing:#
 MGET{" s:#" * 10}
 INCR n:#
+INCRBYFLOAT f:# 0.1
 APPEND a:# more
 EXPIRE s:# 1000
 DEL s:#
@@ -31,6 +32,7 @@ LPOP l:#
 RPUSH items item:#
 LRANGE items 0 99
 LMOVE items items LEFT RIGHT
+BLMOVE items items LEFT RIGHT 1
 SADD set member:#
 SISMEMBER set member:#
 SPOP set
@@ -69,6 +71,8 @@ def add_arguments(parser):
     parser.add_argument("--depth", type=int, default=16, help="requests under way on a connection")
     parser.add_argument("--connections", type=int, default=50)
     parser.add_argument("--keys", type=int, default=10_000, help="that a command is about")
+    parser.add_argument("--database", type=int, default=0)
+    parser.add_argument("--rules", default="", metavar="WORDS", help="of ACL SETUSER, for the user who asks: '+@all -flushall'")
     parser.add_argument("--only", default="", metavar="TEXT", help="measure only commands with this in them; the others run once")
 
 
@@ -80,7 +84,8 @@ def ask(server, words, requests, options):
     before, began = server.cpu_seconds(), time.monotonic()
     said = subprocess.run(
         [tool, "-p", str(server.ports[0]), "-q", "-c", str(options.connections), "-P", str(options.depth), "-n", str(requests),
-         "-r", str(options.keys), *words], capture_output=True, text=True, timeout=120, check=False)
+         "-r", str(options.keys), "--dbnum", str(options.database), *words],
+        capture_output=True, text=True, timeout=120, check=False)
     if said.returncode != 0 or "rror" in said.stdout + said.stderr:
         raise Problem(f"{' '.join(words)[:SHOWN]}: {(said.stdout + said.stderr).strip()[-200:]}")
     return time.monotonic() - began, (server.cpu_seconds() - before) / requests * 1e6
@@ -90,6 +95,8 @@ def run(bench, options):
     report = Report(options.json, bench.versions("theirs"))
     servers = [bench.redis(), bench.korum(threads=1)]
     report.note(f"medians of {options.rounds} rounds, {options.depth} requests at a time on {options.connections} connections")
+    for server in servers if options.rules else ():
+        server.call("ACL", "SETUSER", "default", *options.rules.split())
     rows = []
     for line in COMMANDS.strip().splitlines():
         words = [word.replace("#", "__rand_int__") for word in shlex.split(line)]

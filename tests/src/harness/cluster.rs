@@ -9,6 +9,8 @@
 
 mod ask;
 
+pub use ask::ready;
+
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -90,11 +90,11 @@ impl Several {
             CommandId::XRead => None,
             _ => return None,
         };
-        let at: Vec<usize> = key_positions(spec, args).ok()?.collect();
-        let first = slot_of(args.get(*at.first()?)?);
-        if at.iter().all(|&at| slot_of(&args[at]) == first) {
-            return None;
-        }
+        let keys = key_positions(spec, args).ok()?;
+        let mut slots = keys.clone().map(|at| slot_of(&args[at]));
+        let first = slots.next()?;
+        slots.find(|&slot| slot != first)?;
+        let at: Vec<usize> = keys.collect();
         let each = if kind.is_some() { 1 } else { 2 };
         let options = [args.part(1, at[0]), args.tail(at[0] + each * at.len())];
         if options.iter().any(|words| words.len() > OPTIONS_MAX || words.bytes() > OPTION_BYTES_MAX) {

@@ -2,7 +2,8 @@
 //!
 //! For: asking a partition for its position; running the commands with keys first, as one unit, and then, only if it
 //! was executed, the others here, each in its place of the reply.
-//! Not here: transactions whose commands are all about keys (`transaction`); keys of several slots (`several`).
+//! Not here: transactions whose commands are all about keys (`transaction`); keys of several slots (`several`); `WATCH`
+//! at the primary of its keys (`at_once`).
 //!
 //! Commands without keys are not a part of the atomic step: they see what the unit did, and what came after it.
 
@@ -22,11 +23,11 @@ use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::keyless::{self, Asker};
 use super::super::route::{NOT_SERVED, Route, route};
-use super::super::{alone, databases, fan, functions};
+use super::super::{alone, databases, functions, own};
 use super::queue::{Queued, Taken};
 use super::{CROSS_SLOT, Transaction, begin, several};
 use crate::command::LENGTHY_BYTES;
-use crate::command::unit::watch_request;
+use crate::command::unit::put_watch;
 use crate::env::random::random;
 use crate::executor::{Effort, aside_if};
 use crate::node::Node;
@@ -60,7 +61,6 @@ pub async fn run(
         } else {
             ReplyWriter::holding(out, caller.version).ok();
         }
-        asker.show_transaction();
         return;
     }
     if asker.session.transaction.is_crossing() && several::is_wanted(node, caller) {
@@ -98,15 +98,28 @@ async fn watch(
     keys.dedup();
     for of_slot in keys.chunk_by(|(one, _), (other, _)| one == other) {
         let (slot, mine) = (of_slot[0].0, || of_slot.iter().map(|&(_, key)| key));
-        let request = watch_request(slot, mine());
-        let reply = ask(node, view.partition_of_slot(slot), request[..].into(), caller, asker).await;
-        let reply = reply.flat();
-        let (since, swaps) = position(&reply).ok_or_else(|| error_text(&reply))?;
-        for key in mine() {
-            asker.session.transaction.watch(&stored(caller.database, key), slot, since, swaps)?;
-        }
+        let mut request = Rope::new();
+        put_watch(slot, mine(), &mut request);
+        let reply = ask(node, view.partition_of_slot(slot), request, caller, asker).await;
+        note_watched(&reply.flat(), slot, mine(), caller, asker)?;
     }
     Ok(())
+}
+
+/// Keys of a slot are watched from the position on that their partition has answered; else the text of the error reply.
+pub(in crate::dispatch) fn note_watched<'k>(
+    reply: &[u8],
+    slot: u16,
+    mut keys: impl Iterator<Item = &'k [u8]>,
+    caller: Caller,
+    asker: &mut Asker<'_>,
+) -> Result<(), Vec<u8>> {
+    let (since, swaps) = position(reply).ok_or_else(|| error_text(reply))?;
+    let transaction = &mut asker.session.transaction;
+    let watched =
+        keys.try_for_each(|key| transaction.watch(&stored(caller.database, key), slot, since, swaps));
+    asker.show_transaction();
+    Ok(watched?)
 }
 
 /// The position and the number of swaps in `[era, sequence, swaps]`.
@@ -193,7 +206,7 @@ async fn ask(
     let mut batch = Batch::new(random());
     batch.begin(node);
     batch.open(0..0, caller);
-    fan::submit_rope(&mut batch, node, &node.view(), partition, request, caller);
+    own::submit_rope(&mut batch, node, &node.view(), partition, request, caller);
     reply_of(node, &mut batch, &[], asker).await
 }
 

@@ -52,6 +52,12 @@ impl Bulks {
         out.extend_from_slice(&self.open.copied()[start - self.closed()..end - self.closed()]);
     }
 
+    /// Forgets all; the room behind the pieces stays.
+    pub fn clear(&mut self) {
+        self.pieces.clear();
+        self.open.clear();
+    }
+
     /// Bytes of the pieces.
     fn closed(&self) -> usize {
         self.pieces.last().map_or(0, |(until, _)| *until)

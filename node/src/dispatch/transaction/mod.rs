@@ -14,8 +14,8 @@ use korum_protocol::resp::Args;
 
 use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
-use super::fan::submit_rope;
 use super::keyless::Asker;
+use super::own;
 use super::route::{NOT_SERVED, Port, Route, route};
 use super::scripts;
 use crate::node::Node;
@@ -184,7 +184,10 @@ fn exec(batch: &mut Batch, node: &Node, view: &View, caller: Caller, asker: &mut
         Ok((_, None)) => batch.reply(caller.version).array(0),
         Ok((taken, Some(slot))) => {
             let partition = view.partition_of_slot(slot);
-            submit_rope(batch, node, view, partition, taken.unit(slot, partition), caller);
+            own::run(batch, node, view, partition, caller, |_, out| {
+                taken.put_unit(slot, partition, out);
+                taken.recycle();
+            });
         }
     }
 }

@@ -3,10 +3,10 @@
 //! For: the state of a transaction before it is executed, within bounds; what it makes of it in the end.
 //! Not here: replies and routing (`transaction`), execution (`command::transaction`).
 
+use std::cell::Cell;
 use std::ops::Range;
 
-use bytes::Bytes;
-use korum_protocol::command::{CommandId, CommandSpec, Flags};
+use korum_protocol::command::{CommandId, CommandSpec, Flags, Group};
 use korum_protocol::id::Position;
 use korum_protocol::resp::Args;
 use korum_protocol::resp::reply::encode_header;
@@ -14,7 +14,7 @@ use korum_protocol::rope::Rope;
 
 use super::bulks::Bulks;
 use crate::command::LENGTHY_BYTES;
-use crate::command::unit::{UnitWriter, Watched};
+use crate::command::unit::{UnitWriter, Watched, put_front, put_word};
 use crate::store::Source;
 
 /// Commands of one transaction: some ten milliseconds under its partition's lock.
@@ -34,6 +34,15 @@ const PLANNED_BYTES: usize = 500;
 
 const TOO_LARGE: &str = "ERR the transaction is too large; split it into smaller ones";
 const TOO_MANY_WATCHED: &str = "ERR too many watched keys; see UNWATCH";
+
+/// The room of a transaction is kept for the next one up to so many bytes, and watched keys.
+const SPARE_BYTES_MAX: usize = 16 << 10;
+const SPARE_WATCHED_MAX: usize = 16;
+
+thread_local! {
+    static SPARE_QUEUE: Cell<Queue> = Cell::default();
+    static SPARE_WATCHED: Cell<Vec<(Watched, u16)>> = Cell::default();
+}
 
 /// One connection's transaction. Owned by its session.
 #[derive(Clone, Debug, Default)]
@@ -85,6 +94,20 @@ impl Queued {
         matches!(self.spec.id, CommandId::FlushAll | CommandId::FlushDb)
     }
 
+    /// How many arguments stand for it in a unit, if it is a part of that.
+    fn arguments_in_unit(&self) -> Option<usize> {
+        match self.spec.id {
+            CommandId::FlushAll => Some(3),
+            CommandId::FlushDb => Some(4),
+            _ => self.is_sent().then_some(self.arguments),
+        }
+    }
+
+    /// It is a part of a unit as it came.
+    fn is_sent(&self) -> bool {
+        self.slot.is_some() || self.spec.id == CommandId::Select
+    }
+
     /// It is executed on the partition, and here too.
     #[must_use]
     pub fn is_in_both(&self) -> bool {
@@ -106,7 +129,7 @@ impl Transaction {
     /// `MULTI`. False if it was said before.
     pub fn open(&mut self) -> bool {
         let was_open = self.is_open();
-        self.queue.get_or_insert_default();
+        self.queue.get_or_insert_with(|| SPARE_QUEUE.take());
         !was_open
     }
 
@@ -157,14 +180,17 @@ impl Transaction {
     /// # Errors
     /// With the text of the error reply when there are too many.
     pub fn watch(&mut self, key: &[u8], slot: u16, since: Position, swaps: u64) -> Result<(), &'static str> {
-        if self.watched.iter().any(|(watched, _)| watched.key == key) {
+        if self.watched.iter().any(|(watched, _)| *watched.key == *key) {
             return Ok(());
         }
         if self.watched.len() >= WATCHED_MAX || self.watched_bytes + key.len() > WATCHED_BYTES_MAX {
             return Err(TOO_MANY_WATCHED);
         }
+        if self.watched.is_empty() {
+            self.watched = SPARE_WATCHED.take();
+        }
         self.watched_bytes += key.len();
-        self.watched.push((Watched { key: Bytes::copy_from_slice(key), since, swaps }, slot));
+        self.watched.push((Watched { key: key.into(), since, swaps }, slot));
         Ok(())
     }
 
@@ -198,6 +224,15 @@ impl Transaction {
     pub fn may_write(&self) -> bool {
         let mut commands = self.queue.iter().flat_map(|queue| &queue.commands);
         commands.any(|command| may_write(command.spec))
+    }
+
+    /// A queued command runs a script or a function, or is about them.
+    #[must_use]
+    pub fn has_script(&self) -> bool {
+        self.queue
+            .iter()
+            .flat_map(|queue| &queue.commands)
+            .any(|command| command.spec.group == Group::Scripting)
     }
 
     /// A queued command is not about keys: its reply is made here.
@@ -265,24 +300,40 @@ impl Taken {
     /// removed there in its place, so that it is not removed after what came behind it.
     #[must_use]
     pub fn unit(&self, slot: u16, partition: u16) -> Rope {
-        let mut writer = UnitWriter::default();
-        let mut reads_only = true;
-        let is_sent = |command: &Queued| command.slot.is_some() || command.spec.id == CommandId::Select;
-        for row in self.commands().chunk_by(|one, next| is_sent(one) && is_sent(next)) {
-            if row[0].flushes() {
-                let number = partition.to_string();
-                let words: [&[u8]; 4] = [b"KORUM", b"CLEAR", number.as_bytes(), b"DB"];
-                let count = if row[0].spec.id == CommandId::FlushDb { 4 } else { 3 };
-                writer.push_words(&words[..count], &Source::none());
-                reads_only = false;
-            } else if is_sent(&row[0]) {
-                self.put(row, &mut writer);
-                let mut with_keys = row.iter().filter(|command| command.slot.is_some());
-                reads_only &= with_keys.all(|command| command.spec.flags.contains(Flags::READONLY));
+        let mut request = Rope::new();
+        self.put_unit(slot, partition, &mut request);
+        request
+    }
+
+    /// Appends that request.
+    pub fn put_unit(&self, slot: u16, partition: u16, out: &mut Rope) {
+        let writes =
+            |it: &Queued| it.flushes() || it.slot.is_some() && !it.spec.flags.contains(Flags::READONLY);
+        let watched = self.watched.iter().map(|(watched, _)| watched);
+        let counts = self.commands().iter().filter_map(Queued::arguments_in_unit);
+        put_front(slot, watched, counts, !self.commands().iter().any(writes), out);
+        for row in self.commands().chunk_by(|one, next| one.is_sent() && next.is_sent()) {
+            if row[0].is_sent() {
+                self.queue.bulks.put(row[0].bulks.start..row[row.len() - 1].bulks.end, out);
+            } else if let Some(count) = row[0].arguments_in_unit() {
+                let words = ["KORUM", "CLEAR", &partition.to_string(), "DB"];
+                words[..count].iter().for_each(|word| put_word(word.as_bytes(), out));
             }
         }
-        let watched: Vec<Watched> = self.watched.iter().map(|(watched, _)| watched.clone()).collect();
-        writer.finish(slot, &watched, reads_only)
+    }
+
+    /// Leaves its room to the next transaction of this thread, unless it is much.
+    pub fn recycle(self) {
+        let Self { queue: Queue { mut commands, mut bulks, bytes, .. }, mut watched } = self;
+        if bytes <= SPARE_BYTES_MAX {
+            commands.clear();
+            bulks.clear();
+            SPARE_QUEUE.set(Queue { commands, bulks, ..Queue::default() });
+        }
+        if (1..=SPARE_WATCHED_MAX).contains(&watched.len()) {
+            watched.clear();
+            SPARE_WATCHED.set(watched);
+        }
     }
 
     /// One of the commands as a request of its own.
@@ -294,11 +345,9 @@ impl Taken {
         request
     }
 
-    /// Appends commands that were queued one behind the other to a unit.
-    pub(super) fn put(&self, row: &[Queued], writer: &mut UnitWriter) {
-        let Some((first, last)) = row.first().zip(row.last()) else { return };
-        let counts = row.iter().map(|command| command.arguments);
-        writer.push(counts, |body| self.queue.bulks.put(first.bulks.start..last.bulks.end, body));
+    /// Appends one of the commands to a unit.
+    pub(super) fn put(&self, command: &Queued, writer: &mut UnitWriter) {
+        writer.push(command.arguments, |body| self.queue.bulks.put(command.bulks.clone(), body));
     }
 }
 
@@ -312,6 +361,7 @@ fn only_slot(commands: &[Queued], watched: &[(Watched, u16)]) -> Result<Option<u
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use korum_protocol::command::lookup;
     use korum_protocol::id::Epoch;
 

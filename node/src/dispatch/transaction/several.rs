@@ -12,7 +12,6 @@
 //! a change that comes after the question stops the unit of its own slot alone.
 
 use std::collections::HashMap;
-use std::slice::from_ref;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -26,8 +25,8 @@ use korum_protocol::rope::Rope;
 use super::super::assemble::{UNKNOWN, integer};
 use super::super::batch::Batch;
 use super::super::caller::Caller;
-use super::super::fan::submit_rope;
 use super::super::keyless::Asker;
+use super::super::own::submit_rope;
 use super::super::route::Port;
 use super::apart::{array, in_one_piece, reply_of, run_keyless, split_reply};
 use super::queue::{Crossing, Queued, Taken};
@@ -117,7 +116,7 @@ impl Plan {
             if !command.is_split || !(command.arguments - 1).is_multiple_of(width) {
                 let at = plan.unit(slot, &mut places);
                 plan.units[at].select(taken, chosen);
-                plan.units[at].push(writes, |writer| taken.put(from_ref(command), writer));
+                plan.units[at].push(writes, |writer| taken.put(command, writer));
                 plan.places.push(Place::Unit(at));
                 continue;
             }
@@ -180,7 +179,7 @@ impl Unit {
     fn select(&mut self, taken: &Taken, chosen: Chosen<'_>) {
         if let Some((number, select)) = chosen.filter(|(number, _)| *number != self.selected) {
             self.silent.push(self.commands);
-            self.push(false, |writer| taken.put(from_ref(select), writer));
+            self.push(false, |writer| taken.put(select, writer));
             self.selected = number;
         }
     }

@@ -19,7 +19,7 @@ use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
 use crate::dispatch::transaction::{self, apart};
 use crate::dispatch::{
-    Caller, admit, alone, blocking, functions, glance, rights, scripts, short, slices, track,
+    Caller, admit, alone, at_once, blocking, functions, glance, rights, scripts, short, slices, track,
 };
 use crate::env::Tick;
 use crate::executor::worker_number;
@@ -52,16 +52,15 @@ impl Connection {
     pub(super) fn name_keys(&mut self, view: &View, keys: &mut Vec<(PartitionId, HashPosition)>) {
         let mut requests = short::Requests::new();
         short_requests(&self.input, 0, WORTH_IT, &mut requests);
-        // Where the keys of other databases stand is known only when they run.
-        if requests.len() >= WORTH_IT || self.session.database != 0 {
+        if requests.len() >= WORTH_IT {
             return;
         }
         if !requests.is_empty() {
-            return keys.extend(short::places_here(&requests, &self.node, view));
+            return keys.extend(short::places_here(&requests, self.session.database, &self.node, view));
         }
         self.ahead.parse(&mut self.parser, &self.input);
         if !self.ahead.is_row() {
-            keys.extend(self.ahead.keys(&self.input, view, &self.node));
+            keys.extend(self.ahead.keys(&self.input, self.session.database, view, &self.node));
         }
     }
 
@@ -70,6 +69,8 @@ impl Connection {
         self.session.keep_up(&view.users)
             && self.takes_the_short_way()
             && self.takes_short_rows()
+            && self.session.database == 0
+            && !self.session.is_restricted
             && !self.session.no_touch
             && glance::is_possible(&self.node)
             && self.luck.allows()
@@ -128,6 +129,7 @@ impl Connection {
                 let most = self.commands_max - self.batch.len();
                 let mut requests = short::Requests::new();
                 short_requests(&input, start, most, &mut requests);
+                rights::keep_allowed(&self.session, &mut requests);
                 let count = self.batch.run_short(&self.node, &view, &requests, caller);
                 if let Some((range, request)) = count.checked_sub(1).map(|at| &requests[at]) {
                     last = Some(request.name());
@@ -140,8 +142,8 @@ impl Connection {
                 ahead.parse(&mut parser, &input[start..]);
                 is_fresh = true;
             }
-            if std::mem::take(&mut is_fresh) && caller.database == 0 {
-                ahead.warm(&input[start..], &view, &self.node);
+            if std::mem::take(&mut is_fresh) {
+                ahead.warm(&input[start..], caller.database, &view, &self.node);
             }
             let next = match ahead.next() {
                 Next::Incomplete if !self.session.authenticated => {
@@ -166,6 +168,8 @@ impl Connection {
             let args = ahead.args(&parser, &input[range.clone()]);
             if let (Some(spec), Some(slot)) = (found, slot)
                 && is_plain
+                && !self.batch.has_published()
+                && rights::allow(&self.session, spec, &args)
                 && !self.node.clients.may_hold_back()
             {
                 self.announce(spec, &args, caller);
@@ -300,7 +304,15 @@ impl Connection {
                 self.queue(view, spec, range, args, caller);
                 Fate::Run(Some(spec.full_name))
             }
-            Ok(spec) if self.batch.ends_before(spec) => Fate::Left(After::Continue),
+            Ok(spec) if self.batch.ends_before(spec, &self.session.transaction) => {
+                Fate::Left(After::Continue)
+            }
+            Ok(spec)
+                if at_once::is_tried(spec.id, length)
+                    && self.run_at_once(view, spec, range.clone(), args, caller) =>
+            {
+                Fate::Run(Some(spec.full_name))
+            }
             // The replies before it are written first: its client may need them to end the wait.
             Ok(spec) if waits_for_others(spec, args) && !self.batch.is_empty() => Fate::Left(After::Continue),
             Ok(spec)
@@ -325,6 +337,23 @@ impl Connection {
                 Fate::Run(None)
             }
         }
+    }
+
+    /// As [`Batch::run_at_once`](crate::dispatch::Batch::run_at_once).
+    fn run_at_once(
+        &mut self,
+        view: &View,
+        spec: &'static CommandSpec,
+        request: Range<usize>,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> bool {
+        let mut asker = Asker { session: &mut self.session, client: &self.place.client };
+        let has_run = self.batch.run_at_once(&self.node, view, spec, (request, args), caller, &mut asker);
+        if has_run {
+            self.announce(spec, args, caller);
+        }
+        has_run
     }
 
     /// Queues a command of a transaction.
@@ -353,19 +382,17 @@ impl Connection {
         }
     }
 
-    /// May plain commands run without a closer look, as far as this connection goes?
+    /// May plain commands that its user has the right to run without a closer look, as far as this connection goes?
     fn takes_the_short_way(&self) -> bool {
         self.session.authenticated
-            && !self.session.is_restricted
             && !self.session.closing
             && !self.session.transaction.is_open()
             && !self.place.client.has_flag(Flag::Subscribed)
     }
 
-    /// May short requests run in rows, beside that? Nobody looks at each of them, and database 0 is meant.
+    /// May short requests run in rows, beside that? Nobody looks at each of them.
     fn takes_short_rows(&self) -> bool {
-        self.session.database == 0
-            && self.session.tracking.is_none()
+        self.session.tracking.is_none()
             && self.session.reply_mode == ReplyMode::On
             && !self.node.clients.monitors.has_any()
             && !self.node.clients.may_hold_back()

@@ -114,12 +114,14 @@ type Bodies = SmallVec<[Rope; 1]>;
 
 /// The bodies of the frames that carry the answers of a batch.
 pub(super) fn encode_batch(id: u64, batch: &Batch) -> Bodies {
-    let Some(replies) = batch.flat_replies().filter(|_| batch.reply_bytes() < HELD_BYTES_MIN) else {
+    let room = HEAD_BYTES * batch.len() + batch.reply_bytes();
+    let Some(replies) = batch.flat_replies().filter(|_| FRAME_HEAD_BYTES + room <= FRAME_BYTES) else {
         return encode_answers(id, &batch.answers());
     };
-    let mut out = begin(id, 0, HEAD_BYTES * batch.len() + batch.reply_bytes());
+    let mut out = begin(id, 0, room);
     for reply in replies {
-        out.extend_from_slice(&head(REPLY, reply.len()));
+        let (status, reply) = reply.map_or((NOT_EXECUTED, &[][..]), |reply| (REPLY, reply));
+        out.extend_from_slice(&head(status, reply.len()));
         out.extend_from_slice(reply);
     }
     smallvec![out]

@@ -3,15 +3,17 @@
 //! For: running them as a batch, as far as that goes at once, and what is left for a task of its own.
 //! Not here: the connection, and room for a large frame (`serve`), the answers' form (`answers`).
 
+use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use korum_protocol::command::{Flags, resolve};
+use korum_protocol::command::{CommandSpec, Flags, ResolveError, resolve};
 use korum_protocol::id::NodeId;
 use korum_protocol::peer::piece::PIECE_BYTES;
-use korum_protocol::resp::Request;
+use korum_protocol::resp::{Args, Request, RequestParser};
 
-use super::super::ahead::short_requests;
+use super::super::ahead::{Ahead, Next, short_requests};
 use super::super::measure::{Measure, note_late};
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::{Batch, Caller, reader, short};
@@ -21,6 +23,11 @@ use crate::store::Source;
 use crate::store::limit::Scratch;
 
 const MALFORMED: &str = "malformed requests";
+
+thread_local! {
+    /// For frames that are not large.
+    static PARSING: RefCell<(RequestParser, Ahead)> = RefCell::new((RequestParser::unlimited(), Ahead::default()));
+}
 
 /// The body of such a frame.
 pub(super) struct Requests {
@@ -69,55 +76,92 @@ impl Requests {
         batch: &mut Batch,
         first: Option<Request>,
     ) -> Result<(), &'static str> {
-        let &Self { caller, ref body, is_large, .. } = self;
-        // What comes behind something that is handed back is handed back too: it would overtake it.
-        let (mut hands_back, reply_bytes_max) = (false, node.live.forwarded_reply_bytes());
-        let takes_short_rows = !is_large && caller.database == 0 && !node.live.measures(true);
         batch.begin(node);
-        if is_large {
-            batch.set_source(Source::of(body.clone()));
-        }
-        first.into_iter().for_each(|first| batch.keep(first.into()));
-        let (mut reader, mut start) = (batch.reader(), 0);
-        while start < body.len() {
-            hands_back |= batch.reply_bytes() >= reply_bytes_max;
-            if takes_short_rows && !hands_back && !batch.is_tired(node) && batch.takes_short_rows(caller) {
-                let view = node.view_guard();
-                let mut requests = short::Requests::new();
-                short_requests(body, start, usize::MAX, &mut requests);
-                if batch.run_short(node, &view, &requests, caller) > 0 {
-                    start = batch.input_end();
-                    continue;
-                }
-            }
-            let (args, consumed) = reader.first(&body[start..]).ok_or(MALFORMED)?;
-            let view = node.view_guard();
-            batch.open(start..start + consumed, caller);
-            let spec = resolve(&args);
-            // Nobody would send a message again.
-            let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
-            hands_back |= batch.is_closed() || is_sent_again && batch.is_tired(node);
-            if !hands_back {
-                let measure = match &spec {
-                    Ok(spec) => Measure::begin(node, spec, &args),
-                    Err(_) => Measure::begin_any(node, false),
-                };
-                batch.run_forwarded(node, &view, &spec, &args, caller);
-                if !batch.is_put_off() {
-                    let whose = || ("forwarded".to_owned(), String::new());
-                    batch.took(measure.end(node, &args, || spec.ok(), whose));
-                }
-                hands_back = batch.is_handed_back();
-            } else {
-                batch.hand_back();
-            }
-            start += consumed;
+        if self.is_large {
+            self.run_large(node, batch, first)?;
+        } else {
+            PARSING.with_borrow_mut(|(parser, ahead)| self.run_rows(node, batch, parser, ahead))?;
         }
         if !batch.wants_turn() {
             batch.set_source(Source::none());
         }
         batch.count_looks(node);
         Ok(())
+    }
+
+    fn run_large(&self, node: &Node, batch: &mut Batch, first: Option<Request>) -> Result<(), &'static str> {
+        batch.set_source(Source::of(self.body.clone()));
+        first.into_iter().for_each(|first| batch.keep(first.into()));
+        let mut reader = batch.reader();
+        while batch.input_end() < self.body.len() {
+            let start = batch.input_end();
+            let (args, consumed) = reader.first(&self.body[start..]).ok_or(MALFORMED)?;
+            self.run_one(node, batch, start..start + consumed, resolve(&args), &args);
+        }
+        Ok(())
+    }
+
+    /// A row at a time, as a client's requests: what the keys of one lead to is fetched at once.
+    fn run_rows(
+        &self,
+        node: &Node,
+        batch: &mut Batch,
+        parser: &mut RequestParser,
+        ahead: &mut Ahead,
+    ) -> Result<(), &'static str> {
+        let (caller, body) = (self.caller, &self.body[..]);
+        while batch.input_end() < body.len() {
+            let (start, view) = (batch.input_end(), node.view_guard());
+            let goes_on = !takes_no_more(node, batch) && !batch.is_tired(node);
+            if goes_on && !node.live.measures(true) && batch.takes_short_rows(caller) {
+                let mut requests = short::Requests::new();
+                short_requests(body, start, usize::MAX, &mut requests);
+                if batch.run_short(node, &view, &requests, caller) > 0 {
+                    continue;
+                }
+            }
+            parser.restart();
+            ahead.parse(parser, &body[start..]);
+            if !ahead.is_fresh() {
+                return Err(MALFORMED);
+            }
+            if goes_on {
+                ahead.warm(&body[start..], caller.database, &view, node);
+            }
+            while let Next::Request { consumed, spec, .. } = ahead.next() {
+                let request = batch.input_end()..batch.input_end() + consumed;
+                let args = ahead.args(parser, &body[request.clone()]);
+                self.run_one(node, batch, request, spec.map_or_else(|| resolve(&args), Ok), &args);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs one of them, or hands it back.
+    fn run_one(
+        &self,
+        node: &Node,
+        batch: &mut Batch,
+        request: Range<usize>,
+        spec: Result<&'static CommandSpec, ResolveError>,
+        args: &Args<'_>,
+    ) {
+        // Nobody would send a message again.
+        let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
+        let hands_back = takes_no_more(node, batch) || is_sent_again && batch.is_tired(node);
+        batch.open(request, self.caller);
+        if hands_back {
+            return batch.hand_back();
+        }
+        let measure = match &spec {
+            Ok(spec) => Measure::begin(node, spec, args),
+            Err(_) => Measure::begin_any(node, false),
+        };
+        batch.run_forwarded(node, &node.view_guard(), &spec, args, self.caller);
+        if !batch.is_put_off() {
+            let whose = || ("forwarded".to_owned(), String::new());
+            batch.took(measure.end(node, args, || spec.ok(), whose));
+        }
     }
 
     /// Waits for all that the answers of their batch depend on; `scratch` is what they were given to run.
@@ -142,4 +186,9 @@ impl Requests {
     pub(super) fn discard(self, node: &Node) {
         node.discard(Some(self.body).filter(|_| self.is_large).into_iter().collect());
     }
+}
+
+/// What comes behind something that is handed back is handed back too: it would overtake it.
+fn takes_no_more(node: &Node, batch: &Batch) -> bool {
+    batch.is_handed_back() || batch.is_closed() || batch.reply_bytes() >= node.live.forwarded_reply_bytes()
 }

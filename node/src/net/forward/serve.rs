@@ -32,6 +32,10 @@ use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet, OUT_OF_MEMORY, Scratch};
 
 /// Batches that one peer may have waiting here for acknowledgements.
 const WAITING_MAX: usize = 4096;
+/// Batches that a connection keeps for its next frames: about as many as wait for one round trip.
+const SPARE_MAX: usize = 8;
+/// Only those of frames up to so many bytes, and with no more room for replies.
+const SPARE_BYTES: usize = 8 << 10;
 /// Bytes of large replies that wait for a connection before it takes more: most are shared with the store.
 const LARGE_REPLIES_BYTES_MAX: usize = 1 << 30;
 
@@ -50,7 +54,8 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
     let peer_node = peer.node;
     // Moves `replies`, so that the writer ends when everything was answered.
     let read = async move {
-        let mut spare: Option<Batch> = None;
+        let mut spare: Option<Box<Batch>> = None;
+        let (answered, mut returned) = tokio::sync::mpsc::channel(SPARE_MAX);
         let mut glancer = Glancer::default();
         let parkings = Parkings::new(&node, peer_node, tenure.clone(), &replies);
         let mut effort = Effort::default();
@@ -104,7 +109,9 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                     continue;
                 }
             };
-            let mut batch = spare.take().unwrap_or_else(|| Batch::new(random()).within(tenure.clone()));
+            let is_small = frame.body.len() <= SPARE_BYTES;
+            let used = spare.take().or_else(|| returned.try_recv().ok());
+            let mut batch = used.unwrap_or_else(|| Box::new(Batch::new(random()).within(tenure.clone())));
             let requests = Requests::of(frame.body, peer.node)?;
             let is_put_off = requests.is_lengthy();
             if !is_put_off {
@@ -126,6 +133,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 batch.set_patron(parkings.patron(requests.id));
             }
             let (node, replies) = (Arc::clone(&node), replies.clone());
+            let answered = (is_small && !batch.is_closed()).then(|| answered.clone());
             tokio::spawn(async move {
                 let id = requests.id;
                 let bodies =
@@ -139,6 +147,10 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 for body in bodies {
                     // A receiver that is gone means that the connection is.
                     let _ = replies.send(body).await;
+                }
+                if let Some(answered) = answered {
+                    batch.put_away(SPARE_BYTES);
+                    let _ = answered.try_send(batch);
                 }
                 drop((permit, scratch));
             });

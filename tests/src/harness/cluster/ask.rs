@@ -88,21 +88,7 @@ impl Cluster {
     /// # Errors
     /// The first thing that is not as it will be.
     pub fn ready(&self) -> Result<(), String> {
-        let running = self.running();
-        let mut epochs = BTreeSet::new();
-        for &index in &running {
-            let status = self.status(index).map_err(|error| format!("node {index}: {error}"))?;
-            let up = status["nodes"].as_array().into_iter().flatten().filter(|node| is_up(node)).count();
-            if up != running.len() {
-                return Err(format!("node {index} sees {up} nodes up of {}", running.len()));
-            }
-            let moving = moving(&status);
-            if moving != 0 {
-                return Err(format!("node {index} sees {moving} partitions moving"));
-            }
-            epochs.insert(status["epoch"].as_u64());
-        }
-        if epochs.len() == 1 { Ok(()) } else { Err(format!("epochs {epochs:?}")) }
+        ready(&self.running().into_iter().map(|index| self.nodes[index].client).collect::<Vec<_>>())
     }
 
     /// `KORUM STATUS JSON` of one node, after `CLUSTER INFO` said ok.
@@ -110,15 +96,40 @@ impl Cluster {
     /// # Errors
     /// When the node does not answer, or its state is not ok.
     pub fn status(&self, index: usize) -> Result<Value, String> {
-        let address = SocketAddr::from(([127, 0, 0, 1], self.nodes[index].client));
-        let mut connection = Connection::open(address, Duration::from_secs(1)).map_err(|e| e.to_string())?;
-        let info = connection.call("CLUSTER INFO").map_err(|error| error.to_string())?.text();
-        if !info.contains("cluster_state:ok") {
-            return Err(info.lines().next().unwrap_or("no CLUSTER INFO").to_owned());
-        }
-        let text = connection.call("KORUM STATUS JSON").map_err(|error| error.to_string())?.text();
-        serde_json::from_str(&text).map_err(|error| format!("KORUM STATUS JSON: {error}: {text}"))
+        status(self.nodes[index].client)
     }
+}
+
+/// As [`Cluster::ready`], of the nodes with these client ports.
+///
+/// # Errors
+/// The same.
+pub fn ready(ports: &[u16]) -> Result<(), String> {
+    let mut epochs = BTreeSet::new();
+    for &port in ports {
+        let status = status(port).map_err(|error| format!("the node of port {port}: {error}"))?;
+        let up = status["nodes"].as_array().into_iter().flatten().filter(|node| is_up(node)).count();
+        if up != ports.len() {
+            return Err(format!("the node of port {port} sees {up} nodes up of {}", ports.len()));
+        }
+        let moving = moving(&status);
+        if moving != 0 {
+            return Err(format!("the node of port {port} sees {moving} partitions moving"));
+        }
+        epochs.insert(status["epoch"].as_u64());
+    }
+    if epochs.len() == 1 { Ok(()) } else { Err(format!("epochs {epochs:?}")) }
+}
+
+fn status(port: u16) -> Result<Value, String> {
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    let mut connection = Connection::open(address, Duration::from_secs(1)).map_err(|e| e.to_string())?;
+    let info = connection.call("CLUSTER INFO").map_err(|error| error.to_string())?.text();
+    if !info.contains("cluster_state:ok") {
+        return Err(info.lines().next().unwrap_or("no CLUSTER INFO").to_owned());
+    }
+    let text = connection.call("KORUM STATUS JSON").map_err(|error| error.to_string())?.text();
+    serde_json::from_str(&text).map_err(|error| format!("KORUM STATUS JSON: {error}: {text}"))
 }
 
 /// Up, and a member.
