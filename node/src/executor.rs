@@ -8,8 +8,8 @@
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[cfg(not(feature = "sim"))]
@@ -32,6 +32,11 @@ const NICE_ASIDE: i32 = 5;
 /// Threads of each worker for what blocks on the disk or takes long ([`blocking`]).
 #[cfg(not(feature = "sim"))]
 const BLOCKING_MAX: usize = 8;
+
+/// Locks; a thread that panicked with the lock left plain data behind.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Makes this thread less urgent than the workers. A system that refuses has one more thread like the others.
 pub fn give_way() {

@@ -19,7 +19,8 @@ use super::Standing;
 use super::control;
 use super::heartbeat::stand;
 use super::join::peer_port;
-use super::shared::{Hint, Shared, lock};
+use super::shared::{Hint, Shared};
+use crate::executor::lock;
 use crate::net::peer::{DialError, RpcError, dial};
 use korum_raft::ProposeError;
 

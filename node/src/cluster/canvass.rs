@@ -19,7 +19,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::ask::exchange;
-use super::shared::{Shared, lock};
+use super::shared::Shared;
+use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
 
 /// Longest time to ask one voter. One that is gone refuses at once.

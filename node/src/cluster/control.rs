@@ -18,8 +18,9 @@ use tokio::time::{sleep, timeout};
 
 use super::ask::exchange;
 use super::liveness::Why;
-use super::shared::{Shared, lock, peer_address};
+use super::shared::{Shared, peer_address};
 use super::{canvass, meet, reform};
+use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
 

@@ -16,9 +16,10 @@ use tokio::time::{sleep, timeout};
 use super::lease::Timing;
 use super::liveness::{Decision, Why};
 use super::membership::{Situation, Step, next_step};
-use super::shared::{Shared, lock, peer_address};
+use super::shared::{Shared, peer_address};
 use super::{Standing, control};
 use crate::env::Tick;
+use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
 

@@ -15,10 +15,10 @@ use korum_protocol::peer::message::{ControlReply, ControlRequest, Heartbeat, Hea
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ask::{ask_leader, find_leader, propose};
-use super::shared::{Shared, lock};
+use super::shared::Shared;
 use super::{Legacy, Standing};
 use crate::env::mistake::{Mistake, makes};
-use crate::executor::blocking;
+use crate::executor::{blocking, lock};
 use crate::saved;
 
 /// Shortest time between two heartbeats, however many reasons there are to send one.

@@ -21,8 +21,9 @@ use tokio::time::sleep;
 use super::Standing;
 use super::intention::Intention;
 use super::join::{exchange, peer_port, unreached};
-use super::shared::{Shared, lock, peer_address};
+use super::shared::{Shared, peer_address};
 use crate::env::random;
+use crate::executor::lock;
 use crate::net::peer::{DialError, dial};
 
 /// How long what passes by itself is tried again: a node that begins anew is back in less.

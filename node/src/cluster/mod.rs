@@ -40,11 +40,12 @@ use korum_protocol::peer::message::{ControlReply, ControlRequest};
 use tokio::sync::{oneshot, watch};
 
 use crate::env::Clock;
+use crate::executor::lock;
 use crate::net::peer::{LocalPeer, NodeTls, OnConnection, PeerEvent, PeerRpc, Trouble};
 use korum_raft::{Consensus, ProposeError};
 use lease::{Lease, Timing};
 use liveness::Why;
-use shared::{Shared, lock};
+use shared::Shared;
 
 pub use meet::MeetError;
 pub use reform::{ReformError, Reformed};

@@ -13,8 +13,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::canvass::elect_instead_of;
-use super::shared::{Shared, lock};
+use super::shared::Shared;
 use crate::env::Tick;
+use crate::executor::lock;
 use crate::net::peer::{DialError, PeerEvent, Purpose};
 
 /// A dial on a local network takes a millisecond; one that takes so long proves nothing.

@@ -35,8 +35,8 @@ use tokio::time::sleep;
 use super::ask::exchange;
 use super::identity::mint;
 use super::meet::Turn;
-use super::shared::{Shared, lock};
-use crate::executor::blocking;
+use super::shared::Shared;
+use crate::executor::{blocking, lock};
 use korum_raft::ProposeError;
 use survey::{ASK, Survey, survey};
 

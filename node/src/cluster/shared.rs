@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::{Addresses, Registration, View};
@@ -113,11 +113,6 @@ pub(super) struct Leading {
     pub stepping: bool,
     /// Until then it takes no proposals: it is about to go.
     pub retired_until: Tick,
-}
-
-/// Locks; a thread that panicked with the lock left plain data behind.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {

@@ -12,8 +12,8 @@
 use bytes::{Buf, BufMut, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, resolve};
 use korum_protocol::id::{Epoch, Position};
-use korum_protocol::resp::Args;
 use korum_protocol::resp::reply::{decimal, encode_header};
+use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use smallvec::SmallVec;
 
@@ -112,9 +112,7 @@ fn put_opening(name: &[u8], slot: u16, more: usize, out: &mut Rope) {
 
 /// Appends a copy of an argument, as a bulk string.
 pub fn put_word(word: &[u8], out: &mut Rope) {
-    encode_header(b'$', word.len(), out.copied_mut());
-    out.extend_from_slice(word);
-    out.extend_from_slice(b"\r\n");
+    ReplyWriter::holding(out, ProtocolVersion::Resp2).bulk(word);
 }
 
 /// Appends arguments of one request as bulk strings. Long ones, and megabytes of short ones, are held where `source` has them;

@@ -11,8 +11,8 @@
 //! partition: while the last message of a partition in the large lane is not acknowledged, its next ones follow it
 //! there; and nothing of the large lane begins before the small messages that were appended earlier are taken.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
@@ -29,6 +29,7 @@ use super::promise::Asker;
 use super::stopwatch::Stopwatch;
 use super::watermark::Watermark;
 use crate::env::Tick;
+use crate::executor::lock;
 
 /// Pending bytes at which a lane takes no more writes until the peer reads, bytes: several round
 /// trips of a fast network, and small beside a node's memory. (A large value that waits is shared with the store,
@@ -112,10 +113,6 @@ pub struct Link {
     version: AtomicU8,
     rechecks: AtomicU64,
     questions: AtomicU64,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Link {

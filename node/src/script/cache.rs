@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ahash::RandomState;
@@ -19,7 +19,7 @@ use super::functions::Functions;
 use super::reputation::Reputation;
 use crate::acl::AclLog;
 use crate::env::{Clock, Tick};
-use crate::executor::worker_number;
+use crate::executor::{lock, worker_number};
 use arc_swap::ArcSwap;
 use korum_protocol::acl::Users;
 
@@ -344,10 +344,6 @@ impl Drop for Running<'_> {
 
 fn forget_used(threads: &[OfThread]) {
     threads.iter().for_each(|thread| lock(&thread.used).clear());
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

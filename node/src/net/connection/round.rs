@@ -16,7 +16,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ use super::{Connection, Due};
 use crate::dispatch::Batch;
 use crate::env::Tick;
 use crate::env::random::random;
+use crate::executor::lock;
 use crate::net::clients::Client;
 use crate::node::Node;
 use crate::store::HashPosition;
@@ -95,10 +96,6 @@ impl Wake for Bell {
             task.wake();
         }
     }
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Rounds {

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
 use korum_protocol::id::{Epoch, NodeId};
@@ -21,6 +21,7 @@ use crate::dispatch::blocking::{self, Attempt, unpark};
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::{Batch, Caller, Patron};
 use crate::env::random::random;
+use crate::executor::lock;
 use crate::net::peer::Tenure;
 use crate::node::Node;
 use crate::store::served::Token;
@@ -112,10 +113,6 @@ struct Desk {
     node: Arc<Node>,
     replies: mpsc::Sender<Rope>,
     places: Arc<Mutex<Places>>,
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Parkings {
