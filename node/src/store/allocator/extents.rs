@@ -3,8 +3,8 @@
 //! For: room of a length that fits, giving it back, and which free room the system may have back.
 //! Not here: memory, locks (`space`).
 //!
-//! A free extent is used, and has memory, or fresh, and has none. Neighbours of the same kind are one. Each stands in a
-//! list of those of about its length, and its length stands at both of its ends, so nothing is searched for.
+//! A free extent is used, and may have memory, or fresh, and has none. Neighbours of the same kind are one. Each stands
+//! in a list of those of about its length, and its length stands at both of its ends, so nothing is searched for.
 
 use std::ops::Range;
 
@@ -12,6 +12,10 @@ use std::ops::Range;
 const CLASSES: usize = 256;
 /// Extents of the own class that are looked at: of the others in there, some are too short.
 const LOOKS: usize = 8;
+/// A shorter fresh extent becomes a part of what is freed beside it, units. Left between used ones it would never be long
+/// enough for anything, while the pages that it shares with them stay resident. With 16 more is lost, and with 64
+/// fresh pages are taken for used ones too often.
+const FRESH_MIN: u32 = 32;
 
 /// What is known of a unit at which a free extent begins or ends.
 #[derive(Clone, Copy, Default, Debug)]
@@ -26,7 +30,7 @@ pub struct Unit {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// It has memory, with anything in it.
+    /// It may have memory, with anything in it.
     Used,
     /// It has none, but for parts of pages.
     Fresh,
@@ -46,7 +50,7 @@ struct Lists {
 pub struct Spare {
     /// All of it.
     pub whole: Range<u32>,
-    /// What has memory; the rest is fresh.
+    /// What may have memory; the rest is fresh.
     pub used: Range<u32>,
 }
 
@@ -96,7 +100,7 @@ impl<'a> Extents<'a> {
         self.units.len() as u32
     }
 
-    /// Units of free extents that have memory.
+    /// Units of free extents that may have memory.
     pub fn used(&self) -> usize {
         self.used.total
     }
@@ -184,7 +188,7 @@ impl<'a> Extents<'a> {
         lists.first_from(class + 1)
     }
 
-    /// Room of so many units, with memory if there is any.
+    /// Room of so many units, used room before fresh.
     pub fn take(&mut self, length: u32) -> Option<u32> {
         let found = self.find(&self.used, length).or_else(|| self.find(&self.fresh, length))?;
         let (extent, kind) = self.remove(found);
@@ -204,16 +208,17 @@ impl<'a> Extents<'a> {
 
     /// Gives room back.
     pub fn give(&mut self, mut extent: Range<u32>, kind: Kind) {
-        if let Some((length, _)) = self.at(extent.start - 1).filter(|(_, before)| *before == kind) {
+        let joins = |&(length, its): &(u32, Kind)| its == kind || its == Kind::Fresh && length < FRESH_MIN;
+        while let Some((length, _)) = self.at(extent.start - 1).filter(joins) {
             extent.start = self.remove(extent.start - length).0.start;
         }
-        if self.at(extent.end).is_some_and(|(_, behind)| behind == kind) {
+        while self.at(extent.end).as_ref().is_some_and(joins) {
             extent.end = self.remove(extent.end).0.end;
         }
         self.insert(extent, kind);
     }
 
-    /// Takes so many units at most of an extent that has memory, and what is fresh beside them: of one of the shortest,
+    /// Takes so many units at most of a used extent, and what is fresh beside them: of one of the shortest,
     /// which is the least likely to be wanted, or of one of the longest, if much is to go.
     pub fn spare(&mut self, most: u32, is_much: bool) -> Option<Spare> {
         let found = if is_much { self.used.longest() } else { self.used.first_from(0) };
@@ -323,6 +328,18 @@ mod tests {
             check(&extents, &[]);
             prop_assert_eq!(extents.take(UNITS - 1), Some(1), "it is whole again");
         }
+    }
+
+    #[test]
+    fn a_short_gap_that_the_system_was_given_is_filled_again() {
+        let mut units = vec![Unit::default(); UNITS as usize];
+        let mut extents = Extents::new();
+        extents.grow(&mut units);
+        let [first, gap, last, _] = [10, 3, 10, 10].map(|length| extents.take(length).unwrap());
+        extents.give(first..gap, Kind::Used);
+        extents.give(gap..last, Kind::Fresh);
+        extents.give(last..last + 10, Kind::Used);
+        assert_eq!(extents.take(23), Some(first));
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub fn taken() -> usize {
     TAKEN.load(Relaxed)
 }
 
-/// Bytes that are free, and were not given back.
+/// Bytes that are free, and may be resident.
 pub fn kept() -> usize {
     lock().used() * UNIT_BYTES
 }
