@@ -21,8 +21,8 @@ use crate::node::Node;
 use crate::store::HashPosition;
 use crate::store::row::AT_ONCE;
 
-/// Longest request that is parsed ahead, bytes.
-const SHORT_BYTES: usize = 4096;
+/// Longest request that is parsed ahead, bytes: of longer ones a read brings no row.
+const SHORT_BYTES: usize = 16 << 10;
 /// Most arguments of one.
 const SHORT_ARGUMENTS: usize = 64;
 /// Fewer requests than these are not worth a look at what they will touch.
@@ -261,13 +261,13 @@ mod tests {
             let request = match at % 5 {
                 0 => "*2\r\n$3\r\nGET\r\n$1\r\na\r\n".into(),
                 1 => "set  key 12345\r\n".into(),
-                2 => format!("*3\r\n$3\r\nset\r\n$1\r\na\r\n$8000\r\n{}\r\n", "x".repeat(8000)),
+                2 => format!("*3\r\n$3\r\nset\r\n$1\r\na\r\n$20000\r\n{}\r\n", "x".repeat(20_000)),
                 3 => "\r\n*0\r\n".into(),
                 _ => "*1\r\n$4\r\nnone\r\n".to_owned(),
             };
             input.extend_from_slice(request.as_bytes());
         }
-        let expected: Vec<_> = (0..8).flat_map(|_| ["get:1", "set:5", "set:8000", "?:4"]).collect();
+        let expected: Vec<_> = (0..8).flat_map(|_| ["get:1", "set:5", "set:20000", "?:4"]).collect();
         for forget_after in 1..20 {
             assert_eq!(taken(&input, forget_after), expected, "{forget_after}");
             let mut broken = input.clone();

@@ -102,13 +102,15 @@ unsafe impl GlobalAlloc for Allocator {
 /// What an allocation of so many bytes takes, which is the next size of which nothing is lost: a multiple of 16, in four
 /// steps from one power of two to the next; whole KiB for long ones.
 #[must_use]
+#[inline]
 pub fn fitting(bytes: usize) -> usize {
-    let step = match bytes {
+    let step: usize = match bytes {
         0..=64 => 16,
         65..=SHORT_BYTES_MAX => 1 << ((bytes - 1).ilog2() - 2),
         _ => space::UNIT_BYTES,
     };
-    bytes.next_multiple_of(step)
+    // Steps are powers of two, and dividing takes long.
+    (bytes + step - 1) & !(step - 1)
 }
 
 /// What all long allocations take, bytes.
@@ -117,7 +119,7 @@ pub fn long_bytes() -> u64 {
     space::taken() as u64
 }
 
-/// What is kept free for long allocations, and is resident, bytes.
+/// What is kept free for long allocations, and may be resident, bytes.
 #[must_use]
 pub fn kept_bytes() -> u64 {
     space::kept() as u64

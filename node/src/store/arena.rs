@@ -102,6 +102,25 @@ impl Arena {
         &mut self.chunk_mut(offset >> CHUNK_BITS)[offset & IN_CHUNK..]
     }
 
+    /// The entries from the one at `offset` on, as far as they are in its chunk: to the end of these bytes, or to a zero.
+    #[inline]
+    pub(super) fn rest_of_chunk(&mut self, offset: usize) -> &mut [u8] {
+        let number = offset >> CHUNK_BITS;
+        let end = if number == self.more.len() { self.last as usize } else { self.chunk(number).len() };
+        &mut self.chunk_mut(number)[offset & IN_CHUNK..end]
+    }
+
+    /// The chunk behind that of `offset`; for asking for it.
+    pub(super) fn next_chunk(&self, offset: usize) -> Option<*const u8> {
+        self.more.get(offset >> CHUNK_BITS).map(|chunk| chunk.as_ptr())
+    }
+
+    /// Asks for the first chunk, so many bytes at most, and for where the others are.
+    pub(super) fn fetch_front(&self, most: usize) {
+        self.fetch_chunks();
+        near::fetch(self.first.as_ptr(), self.first.len().min(most));
+    }
+
     /// Asks for where the chunks are, if there are several.
     #[inline]
     pub(super) fn fetch_chunks(&self) {
@@ -182,7 +201,7 @@ impl Arena {
     /// Whoever moves entries does it in their order, and ends with [`Self::truncate`].
     pub(super) fn slide(&mut self, run: Range<usize>, end: &mut usize) -> usize {
         let (from, at) = (run.start >> CHUNK_BITS, run.start & IN_CHUNK);
-        if !self.has_room(*end, run.len()) {
+        if self.room(*end) < run.len() {
             let used = *end & IN_CHUNK;
             if let Some(rest) = self.chunk_mut(*end >> CHUNK_BITS).get_mut(used) {
                 *rest = 0;
@@ -201,14 +220,9 @@ impl Arena {
         *end - run.len()
     }
 
-    /// The number of the chunk in which something is.
-    pub(super) fn chunk_of(offset: usize) -> usize {
-        offset >> CHUNK_BITS
-    }
-
-    /// Is there room for so many bytes behind `end` in its chunk?
-    pub(super) fn has_room(&self, end: usize, bytes: usize) -> bool {
-        (end & IN_CHUNK) + bytes <= self.chunk(end >> CHUNK_BITS).len()
+    /// Bytes behind `end` in its chunk.
+    pub(super) fn room(&self, end: usize) -> usize {
+        self.chunk(end >> CHUNK_BITS).len() - (end & IN_CHUNK)
     }
 
     /// Keeps what ends at `end`, so many bytes of entries.

@@ -106,6 +106,14 @@ fn write_deadline(bytes: &mut [u8], deadline_ms: Option<u64>) {
     bytes[..DEADLINE_BYTES].copy_from_slice(&deadline.to_le_bytes()[..DEADLINE_BYTES]);
 }
 
+/// What the methods of these names tell of an [`EntryRef`].
+#[derive(Clone, Copy)]
+pub(super) struct Outline<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) packed_len: usize,
+    pub(super) heap_bytes: usize,
+}
+
 /// An entry in its place. Its bytes may go on behind its end.
 #[derive(Clone, Copy, Debug)]
 pub struct EntryRef<'a> {
@@ -117,6 +125,12 @@ impl<'a> EntryRef<'a> {
     #[inline]
     pub(super) fn new(bytes: &'a [u8], wide: &'a WideValues) -> Self {
         Self { bytes, wide }
+    }
+
+    /// The one with which the rest of a chunk begins, unless the chunk has ended.
+    #[inline]
+    pub(super) fn first_of(bytes: &'a [u8], wide: &'a WideValues) -> Option<Self> {
+        bytes.first().is_some_and(|&flags| flags != 0).then_some(Self { bytes, wide })
     }
 
     #[inline]
@@ -158,12 +172,15 @@ impl<'a> EntryRef<'a> {
     /// The number under which its value is kept elsewhere.
     #[inline]
     pub(super) fn wide_number(self) -> Option<u32> {
+        self.number_in(layout(self.bytes))
+    }
+
+    #[inline(always)]
+    fn number_in(self, at: Layout) -> Option<u32> {
         if self.kind() < KIND_WIDE {
             return None;
         }
-        let at = layout(self.bytes).value;
-        let number: [u8; NUMBER_BYTES] = self.bytes[at..at + NUMBER_BYTES].try_into().ok()?;
-        Some(u32::from_le_bytes(number))
+        self.bytes[at.value..].first_chunk().copied().map(u32::from_le_bytes)
     }
 
     #[inline(always)]
@@ -299,6 +316,21 @@ impl<'a> EntryRef<'a> {
     pub fn idle_seconds(self, now: u32) -> u32 {
         let idle = now.wrapping_sub(self.access()) % ACCESS_PERIOD;
         if idle > IDLE_SECONDS_MAX { 0 } else { idle }
+    }
+
+    /// Its key and its lengths, for who wants all of them of many entries: its head is read once.
+    #[inline(always)]
+    pub(super) fn outline(self) -> Outline<'a> {
+        let at = layout(self.bytes);
+        let packed = Outline { key: &self.bytes[at.key..at.value], packed_len: at.end, heap_bytes: at.end };
+        match self.number_in(at).and_then(|number| self.wide.get(number)) {
+            None => packed,
+            Some(wide) => Outline {
+                key: if let Wide::Far(far) = wide { &far.key } else { packed.key },
+                heap_bytes: at.end + wide.heap_bytes(),
+                ..packed
+            },
+        }
     }
 
     /// Bytes of its own, wherever they are.

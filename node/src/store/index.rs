@@ -15,6 +15,7 @@ use wide::u8x16;
 
 use super::allocator::fitting;
 use super::gather::Mover;
+use super::near;
 
 /// References of a group.
 const SLOTS: usize = 12;
@@ -58,6 +59,12 @@ impl Group {
         let mut tags = [0; 16];
         tags[..SLOTS].copy_from_slice(&self.tags);
         Slots(u8x16::from_array(tags).simd_eq(u8x16::splat(tag)).to_bitmask())
+    }
+
+    /// The slots that have a reference.
+    #[inline]
+    fn taken(&self) -> Slots {
+        Slots(!self.slots(0).0)
     }
 }
 
@@ -136,6 +143,11 @@ impl Index {
         (&raw const self.groups[..]).cast::<u8>().wrapping_add(self.home(hash).0 * GROUP_BYTES)
     }
 
+    /// Asks for its first groups, so many bytes at most.
+    pub(super) fn fetch_front(&self, most: usize) {
+        near::fetch(self.groups.as_ptr(), self.heap_bytes().min(most));
+    }
+
     /// The place of the reference with this hash that is the wanted one.
     #[inline(always)]
     pub(super) fn find(&self, hash: u64, mut is_it: impl FnMut(Reference) -> bool) -> Option<usize> {
@@ -162,6 +174,7 @@ impl Index {
         let group = self.groups.get(home)?;
         match group.slots(tag).next() {
             Some(slot) => Some(group.references[slot]),
+            None if group.passed == 0 => None,
             None => self.get(self.find(hash, |_| true)?),
         }
     }
@@ -191,15 +204,15 @@ impl Index {
 
     /// All references.
     pub(super) fn iter(&self) -> impl Iterator<Item = Reference> {
-        (0..self.places()).filter_map(|place| self.get(place))
+        self.groups.iter().flat_map(|group| group.taken().map(|slot| group.references[slot]))
     }
 
-    /// All references, to be changed.
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Reference> {
-        let groups = self.groups.iter_mut();
-        groups
-            .flat_map(|group| group.references.iter_mut().zip(group.tags))
-            .filter_map(|(reference, tag)| (tag != 0).then_some(reference))
+    /// Replaces each reference.
+    #[inline]
+    pub(super) fn redirect(&mut self, moved: impl Fn(Reference) -> Reference) {
+        for group in &mut self.groups {
+            group.taken().for_each(|slot| group.references[slot] = moved(group.references[slot]));
+        }
     }
 
     /// Adds a reference. `hash_of` gives the hash of any that is there, in case they have to move.
@@ -297,7 +310,7 @@ mod tests {
             }
             let all: BTreeSet<usize> = index.iter().map(Reference::offset).collect();
             prop_assert_eq!(&all, &model);
-            prop_assert_eq!(index.iter_mut().count(), model.len());
+            prop_assert_eq!(index.iter().count(), model.len());
             for offset in 0..300 {
                 let wanted = Reference::new(offset);
                 prop_assert_eq!(index.find(hash(wanted), |it| it == wanted).is_some(), all.contains(&offset));

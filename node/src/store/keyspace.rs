@@ -16,6 +16,7 @@ use super::entry::{Draft, EntryRef, Taken};
 use super::evict::Ghost;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
 use super::hash::HashChange;
+use super::near;
 use super::notice::Classes;
 use super::parts::{Arriving, Leaving};
 use super::position::HashPosition;
@@ -102,6 +103,12 @@ impl Keyspace {
     /// Tells the time, in Unix seconds, for access marks only.
     pub fn tick(&mut self, second: u32) {
         self.second = second;
+    }
+
+    /// Asks for what a new key changes and looks at, beside what any write does.
+    #[inline]
+    pub(super) fn fetch_accounts(&self) {
+        near::fetch(&self.counts, size_of::<Self>() - offset_of!(Self, counts));
     }
 
     /// Where `key` stands.

@@ -114,7 +114,7 @@ pub struct Limit {
     base: AtomicU64,
     /// What the allocator loses, in 1/1024 of the data, or of [`DATA_MIN`] where there is less.
     loss: AtomicU64,
-    /// The same, as it was at the last look.
+    /// The same at the last look, without what is kept free for long allocations.
     waste: AtomicU64,
     /// Much was wasted at a look.
     wasteful: Notify,
@@ -236,7 +236,8 @@ impl Limit {
         self.peak.load(Relaxed)
     }
 
-    /// What the allocator has lost at the last look, in 1/1024 of the data, or of 32 MiB where there is little.
+    /// What the allocator has lost at the last look, beside what is kept free for long allocations: in 1/1024 of the data,
+    /// or of 32 MiB where there is little.
     #[must_use]
     pub fn waste(&self) -> u64 {
         self.waste.load(Relaxed)

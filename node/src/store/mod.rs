@@ -17,6 +17,7 @@ pub mod counts;
 mod segment;
 mod index;
 mod arena;
+mod moves;
 pub mod entry;
 mod equal;
 mod inline;

@@ -2,7 +2,8 @@
 //!
 //! For: paying for the memory accesses of a row of commands once. A look-up waits for memory four or five times, each time
 //! for what the next address is read from. Here the steps are made for all commands of a row in turn, and each step only
-//! asks for what the next one needs (`near`), so that the waits pass while the others are looked at.
+//! asks for what the next one needs (`near`), so that the waits pass while the others are looked at. The same for the
+//! partitions that the hand of evictions comes to next.
 //! Not here: which commands those are (`net::ahead`, `net::connection::round`), what they do (`dispatch::{short, split}`).
 //!
 //! Whoever holds a row waits for no lock: those that are taken are left out. So rows of two threads never wait for each
@@ -17,6 +18,8 @@ use super::position::HashPosition;
 /// Commands of a row: as many accesses as a core has under way at a time, and few enough that nobody waits long for one
 /// of their locks (a few microseconds).
 pub const AT_ONCE: usize = 16;
+/// What is asked for of each allocation of a segment ahead of a pass, bytes: all, where it has a few keys.
+const FRONT_BYTES: usize = 256;
 
 /// Locked partitions, one for each command of a row.
 pub struct Row<'a>(SmallVec<[(PartitionId, Option<Held<'a>>); AT_ONCE]>);
@@ -26,12 +29,7 @@ impl Store {
     /// change of their memory is counted unless [`Held::count`] says so. They were asked for already ([`Self::fetch`]).
     #[must_use]
     pub fn hold(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) -> Row<'_> {
-        let mut row = Row(SmallVec::new());
-        for &(id, _) in wanted {
-            let mut held = self.try_lock(id);
-            held.iter_mut().for_each(Held::spare_the_count);
-            row.0.push((id, held));
-        }
+        let row = self.lock_free_ones(wanted);
         if wanted.len() > 1 || are_written {
             row.fetch(wanted, are_written);
         }
@@ -45,14 +43,39 @@ impl Store {
             .for_each(|&(id, _)| if are_written { self.fetch_whole(id) } else { self.fetch_front(id) });
         drop(self.hold(wanted, are_written));
     }
+
+    /// Brings nearer how a row of partitions from `first` on begins, for who is about to pass all entries of those that
+    /// are served here. Where each has few keys, getting to them takes longer than passing them.
+    pub(super) fn warm_fronts(&self, first: usize) {
+        let ids = (first..self.len()).take(AT_ONCE).map(|id| id as PartitionId);
+        let wanted: SmallVec<[_; AT_ONCE]> =
+            ids.filter(|&id| self.is_served(id)).map(|id| (id, HashPosition::START)).collect();
+        wanted.iter().for_each(|&(id, _)| self.fetch_whole(id));
+        let row = self.lock_free_ones(&wanted);
+        let tables = row.0.iter().flat_map(|(_, held)| held).map(|held| &held.keyspace.table);
+        let segments: SmallVec<[_; AT_ONCE]> =
+            tables.filter_map(|table| table.fetch_segment(HashPosition::START, true)).collect();
+        segments.iter().for_each(|segment| segment.fetch_front(FRONT_BYTES));
+    }
+
+    #[inline(always)]
+    fn lock_free_ones(&self, wanted: &[(PartitionId, HashPosition)]) -> Row<'_> {
+        let mut row = Row(SmallVec::new());
+        for &(id, _) in wanted {
+            let mut held = self.try_lock(id);
+            held.iter_mut().for_each(Held::spare_the_count);
+            row.0.push((id, held));
+        }
+        row
+    }
 }
 
 impl<'a> Row<'a> {
-    /// Asks for the segments of all, then for their indexes, then for their entries.
+    /// Asks for the segments of all, then for their indexes, then for their entries, then for what a new key goes on to.
     fn fetch(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) {
         let mut segments = [None; AT_ONCE];
         for (at, ((_, position), found)) in wanted.iter().zip(&mut segments).enumerate() {
-            let Some(partition) = self.holder(at).and_then(|holder| self.0[holder].1.as_ref()) else {
+            let Some(partition) = self.get(at) else {
                 continue;
             };
             if are_written {
@@ -62,7 +85,25 @@ impl<'a> Row<'a> {
             *found = segment.map(|segment| (segment, position.table_hash()));
         }
         segments.iter().flatten().for_each(|(segment, hash)| segment.fetch_index(*hash));
-        segments.iter().flatten().for_each(|(segment, hash)| segment.fetch_entry(*hash, are_written));
+        let mut new = SmallVec::<[usize; AT_ONCE]>::new();
+        for (at, found) in segments.iter().enumerate() {
+            if let Some((segment, hash)) = found
+                && !segment.fetch_entry(*hash)
+                && are_written
+            {
+                segment.fetch_end();
+                self.get(at).inspect(|partition| partition.keyspace.fetch_accounts());
+                new.push(at);
+            }
+        }
+        for at in new {
+            self.get(at).inspect(|partition| partition.keyspace.ghost.fetch(wanted[at].1));
+        }
+    }
+
+    #[inline]
+    fn get(&self, at: usize) -> Option<&Held<'a>> {
+        self.0[self.holder(at)?].1.as_ref()
     }
 
     /// The partition of a command, by its place in the row; `None` if somebody else holds it.

@@ -11,14 +11,13 @@
 
 use std::ops::Range;
 
-use smallvec::SmallVec;
-
 use super::arena::Arena;
-use super::entry::{self, Draft, EntryRef, Taken};
+use super::entry::{self, Draft, EntryRef, Outline, Taken};
 use super::evict::Heat;
 use super::gather::{Cursor, Mover};
 use super::index::{Index, REFERENCES_MAX, Reference};
 use super::keyspace::{Seen, seconds};
+use super::moves::Moves;
 use super::near;
 use super::position::HashPosition;
 use super::value::{StringRef, Value, ValueRef};
@@ -42,6 +41,8 @@ const PACKED_ARENA_MAX: usize = 1 << 29;
 pub const SHORT_STRING_MAX: usize = 1 << 10;
 /// What is asked for of an entry, bytes: a key of 16 bytes with a value of 64 takes 87.
 const FETCHED_BYTES: usize = 88;
+/// What a pass asks for at once, bytes: about the longest entry, and fewer lines than a core has under way.
+const AHEAD_BYTES: usize = 512;
 /// So many dead bytes are not worth moving anything.
 const DEAD_BYTES_MIN: usize = 256;
 /// After an eviction, this part of what entries take is.
@@ -193,14 +194,24 @@ impl Segment {
         self.index.iter_hash(hash).map(|reference| self.at(reference.offset()))
     }
 
-    /// Asks for the entry that most likely has this hash; without one, for the place of a new one if that `is_written`.
+    /// Asks for the entry that most likely has this hash; false if there is none.
     #[inline]
-    pub(super) fn fetch_entry(&self, hash: u64, is_written: bool) {
-        match self.index.likeliest(hash) {
-            Some(reference) => near::fetch(self.arena.at(reference.offset()), FETCHED_BYTES),
-            None if is_written => near::fetch(self.arena.end(), FETCHED_BYTES),
-            None => {}
-        }
+    pub(super) fn fetch_entry(&self, hash: u64) -> bool {
+        let likeliest = self.index.likeliest(hash);
+        likeliest.inspect(|reference| near::fetch(self.arena.at(reference.offset()), FETCHED_BYTES)).is_some()
+    }
+
+    /// Asks for the place of a new entry.
+    pub(super) fn fetch_end(&self) {
+        near::fetch(self.arena.end(), FETCHED_BYTES);
+        self.wide.fetch_free();
+    }
+
+    /// Asks for what a [pass](Self::pass) begins with: so many bytes at most of each allocation.
+    pub(super) fn fetch_front(&self, most: usize) {
+        self.arena.fetch_front(most);
+        self.wide.fetch_front(most);
+        self.index.fetch_front(most);
     }
 
     /// All entries, with their places in the arena.
@@ -388,25 +399,26 @@ impl Segment {
         if self.wide.is_sparse() {
             self.renumber();
         }
-        let (mut at, mut end, mut run) = (0, 0, 0..0);
-        let mut moves = Moves::default();
+        let (mut at, mut end, mut moves) = (0, 0, Moves::default());
         while let Some(offset) = self.arena.next(at) {
-            let entry = self.at(offset);
-            at = offset + entry.packed_len();
-            if entry.is_dead() {
-                continue;
+            let (room, mut run) = (self.arena.room(end), 0);
+            let rest = self.arena.rest_of_chunk(offset);
+            while let Some(entry) = EntryRef::first_of(&rest[run..], &self.wide).filter(|it| !it.is_dead())
+                && let longer = run + entry.packed_len()
+                && (run == 0 || longer <= room)
+            {
+                run = longer;
             }
-            if run.end == offset && self.arena.has_room(end, at - run.start) {
-                run.end = at;
+            if run == 0 {
+                at = offset + self.at(offset).packed_len();
             } else {
-                moves.add(&run, self.arena.slide(run.clone(), &mut end));
-                run = offset..at;
+                at = offset + run;
+                moves.add(offset..at, self.arena.slide(offset..at, &mut end));
             }
         }
-        moves.add(&run, self.arena.slide(run.clone(), &mut end));
         self.arena.truncate(end, self.living_bytes());
         self.dead = 0;
-        self.index.iter_mut().for_each(|reference| moves.apply(reference));
+        self.index.redirect(moves.redirection());
     }
 
     /// Keeps the values beside the arena close together.
@@ -436,16 +448,28 @@ impl Segment {
 
     /// Shows all entries with their offsets, the oldest first, and gives each the heat that is returned for it.
     #[inline]
-    pub(super) fn pass(&mut self, mut heat_of: impl FnMut(usize, EntryRef<'_>) -> Heat) {
-        self.fetch_entries();
-        let mut at = 0;
-        while let Some(offset) = self.arena.next(at) {
-            let entry = self.at(offset);
-            at = offset + entry.packed_len();
-            if !entry.is_dead() {
-                let heat = heat_of(offset, entry);
-                entry::set_heat(self.arena.at_mut(offset), heat);
+    pub(super) fn pass(&mut self, mut heat_of: impl FnMut(usize, EntryRef<'_>, Outline<'_>) -> Heat) {
+        self.fetch_front(usize::MAX);
+        let mut end = 0;
+        while let Some(start) = self.arena.next(end) {
+            let (ahead, mut fetched, mut at) = (self.arena.next_chunk(start), 0, 0);
+            let chunk = self.arena.rest_of_chunk(start);
+            while let Some(entry) = EntryRef::first_of(&chunk[at..], &self.wide) {
+                if entry.is_dead() {
+                    at += entry.packed_len();
+                    continue;
+                }
+                let outline = entry.outline();
+                let (len, heat) = (outline.packed_len, heat_of(start + at, entry, outline));
+                entry::set_heat(&mut chunk[at..], heat);
+                at += len;
+                // The next chunk comes at the pace at which this one is read.
+                if let Some(ahead) = ahead.filter(|_| at > fetched) {
+                    near::fetch(ahead.wrapping_add(fetched), AHEAD_BYTES);
+                    fetched += AHEAD_BYTES;
+                }
             }
+            end = start + at;
         }
     }
 
@@ -512,6 +536,8 @@ impl Segment {
                 continue;
             }
             living += 1;
+            let Outline { key, packed_len, heap_bytes } = entry.outline();
+            assert_eq!((key, packed_len, heap_bytes), (entry.key(), entry.packed_len(), entry.heap_bytes()));
             assert!(entry.first_due() >= self.soonest, "no deadline is sooner than the soonest");
             if let Some(number) = entry.wide_number() {
                 assert!(self.wide.get(number).is_some(), "a value is where its entry says");
@@ -526,31 +552,6 @@ impl Segment {
         assert!(self.index.iter().all(|reference| !self.at(reference.offset()).is_dead()));
         self.wide.check();
         self.arena.check();
-    }
-}
-
-/// Where entries have gone that were moved together: runs of them, in their order.
-#[derive(Default)]
-struct Moves {
-    /// From which old offset on they have moved how far.
-    runs: Vec<(u32, u32)>,
-    /// The first run of each chunk.
-    chunks: SmallVec<[u32; 16]>,
-}
-
-impl Moves {
-    fn add(&mut self, run: &Range<usize>, moved: usize) {
-        self.chunks.resize(Arena::chunk_of(run.start) + 1, self.runs.len() as u32);
-        self.runs.push((run.start as u32, moved.wrapping_sub(run.start) as u32));
-    }
-
-    fn apply(&self, reference: &mut Reference) {
-        let (offset, chunk) = (reference.offset(), Arena::chunk_of(reference.offset()));
-        let first = self.chunks[chunk] as usize;
-        let until = self.chunks.get(chunk + 1).map_or(self.runs.len(), |next| *next as usize);
-        let run = self.runs[first..until].partition_point(|(from, _)| *from as usize <= offset);
-        let distance = self.runs[first + run - 1].1;
-        *reference = Reference::new((offset as u32).wrapping_add(distance) as usize);
     }
 }
 

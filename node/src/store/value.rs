@@ -94,6 +94,7 @@ impl Value {
 
     /// What it holds on the heap, bytes.
     #[must_use]
+    #[inline]
     pub fn heap_bytes(&self) -> usize {
         match self {
             Self::String(StringValue::Integer(_)) => 0,

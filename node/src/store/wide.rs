@@ -4,6 +4,7 @@
 //! Not here: the entries (`entry`).
 
 use super::gather::{Cursor, Mover, Pieces};
+use super::near;
 use super::value::{StringValue, Value};
 
 /// No place.
@@ -57,6 +58,7 @@ impl Wide {
     }
 
     /// Allocations that belong to it, bytes.
+    #[inline]
     pub(super) fn heap_bytes(&self) -> usize {
         match self {
             Self::Value(value) => value.heap_bytes(),
@@ -93,6 +95,21 @@ impl Default for WideValues {
 impl WideValues {
     pub(super) fn len(&self) -> usize {
         self.held as usize
+    }
+
+    /// Asks for where the first values are kept, so many bytes at most.
+    pub(super) fn fetch_front(&self, most: usize) {
+        if !self.rooms.is_empty() {
+            near::fetch(self.rooms.as_ptr(), size_of_val(&*self.rooms).min(most));
+        }
+    }
+
+    /// Asks for where the next value will be kept, if one has left a place.
+    #[inline]
+    pub(super) fn fetch_free(&self) {
+        if let Some(room) = self.rooms.get(self.free as usize) {
+            near::fetch(room, size_of::<Room>());
+        }
     }
 
     /// Far fewer values than places: they are to be moved together.

@@ -23,13 +23,13 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// Counts a key of so many bytes.
-    pub fn count(&mut self, bytes: usize) {
-        self.keys += 1.0;
+    /// Counts keys of so many bytes together.
+    pub fn count(&mut self, keys: usize, bytes: usize) {
+        self.keys += keys as f32;
         self.bytes += bytes as f32;
     }
 
-    /// That key was never met before.
+    /// One of them was never met before.
     pub fn count_stranger(&mut self, idle_seconds: u32) {
         self.strangers += 1.0;
         self.idle_seconds += idle_seconds as f32;
@@ -43,9 +43,9 @@ impl Census {
         }
     }
 
-    /// How many times the usual size so many bytes are.
-    pub fn relative_size(&self, bytes: usize) -> f32 {
-        bytes as f32 * ((self.keys + 1.0) / (self.bytes + 1.0))
+    /// Which part of the usual size a byte is.
+    pub fn keys_per_byte(&self) -> f32 {
+        (self.keys + 1.0) / (self.bytes + 1.0)
     }
 
     /// Rounds that a stranger would have been passed in, had the hand been going: none, if it has.

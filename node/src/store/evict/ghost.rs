@@ -7,8 +7,8 @@
 //! the keys that go, which pay for it: at once it would take a fifth of what the smallest entries do.
 
 use super::heat::{Heat, USES_BITS};
-use crate::store::HashPosition;
 use crate::store::gather::Mover;
+use crate::store::{HashPosition, near};
 
 /// The bits of a place that hold the uses; the others hold the fingerprint.
 const USES: u16 = (1 << USES_BITS) - 1;
@@ -64,6 +64,14 @@ impl Ghost {
             let bits = len.next_power_of_two().ilog2();
             self.prints = self.prints.iter().copied().step_by(1 << (self.bits - bits)).collect();
             self.bits = bits;
+        }
+    }
+
+    /// Asks for the place of a key.
+    #[inline]
+    pub fn fetch(&self, position: HashPosition) {
+        if let Some(print) = self.prints.get(self.find(position).0) {
+            near::fetch_line(print);
         }
     }
 

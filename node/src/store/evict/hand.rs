@@ -11,9 +11,10 @@ use smallvec::SmallVec;
 
 use super::census::Census;
 use super::threshold::Threshold;
-use super::{Order, Policy};
+use super::{Heat, Order, Policy};
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
+use crate::store::entry::Outline;
 use crate::store::keyspace::{Keyspace, seconds};
 use crate::store::notice::Classes;
 use crate::store::position::HashPosition;
@@ -54,8 +55,7 @@ pub struct Visit {
 /// A key that may go.
 struct Candidate {
     coldness: f32,
-    idle_seconds: u32,
-    offset: usize,
+    offset: u32,
 }
 
 /// Where evicting goes on, and what it has seen.
@@ -147,10 +147,10 @@ impl Hand {
             let own = self.judge(segment, wish);
             visit =
                 Visit { keys: segment.len(), bytes: own + beside_each * self.candidates.len(), evicted: 0 };
-            self.choose(wish.share);
+            self.choose(segment, wish);
             let mut bytes = 0;
-            let chosen = self.candidates.iter().map(|candidate| segment.at(candidate.offset));
-            let victims: Vec<_> = chosen
+            let chosen = self.candidates.iter().map(|candidate| segment.at(candidate.offset as usize));
+            let victims: SmallVec<[_; 4]> = chosen
                 .take_while(|entry| {
                     let is_needed = bytes < wish.bytes_max;
                     bytes += entry.heap_bytes();
@@ -184,52 +184,55 @@ impl Hand {
         }
         // High ages take their steps in different rounds in different partitions.
         let turn = self.round + self.partition;
-        let (usual, now, mut bytes) = (self.census, seconds(wish.now_ms), 0);
+        let (usual, now) = (self.census, seconds(wish.now_ms));
+        let (keys_per_byte, mut all_bytes, mut bytes) = (usual.keys_per_byte(), 0, 0);
         self.candidates.clear();
-        segment.pass(|offset, entry| {
-            let (size, idle_seconds) = (entry.heap_bytes(), entry.idle_seconds(now));
+        segment.pass(|offset, entry, Outline { key, heap_bytes: size, .. }| {
+            let may_go = wish.policy.lets_go(key, entry) && !self.spared.iter().any(|it| it == key);
             let mut heat = entry.heat().passed(entry.was_used(), turn);
-            self.census.count(size);
+            all_bytes += size;
             if entry.heat().is_unseen() {
-                self.census.count_stranger(idle_seconds);
-                heat = heat.older(usual.missed_rounds(idle_seconds));
+                self.census.count_stranger(entry.idle_seconds(now));
+                heat = heat.older(usual.missed_rounds(entry.idle_seconds(now)));
             }
-            if wish.policy.lets_go(entry) && !self.spared.iter().any(|key| key == entry.key()) {
-                let weight_max = if heat.is_fresh() { 1.0 } else { SIZE_WEIGHT_MAX };
+            if may_go {
                 let coldness = match wish.policy.order {
-                    Order::Use => {
-                        heat.coldness() * usual.relative_size(size).clamp(1.0 / SIZE_WEIGHT_MAX, weight_max)
-                    }
+                    Order::Use => heat.coldness() * weight(size as f32 * keys_per_byte, heat),
                     Order::Chance => self.random.random(),
                     Order::Deadline => {
                         let left_ms = entry.deadline_ms().unwrap_or(u64::MAX).saturating_sub(wish.now_ms);
                         1.0 / (1.0 + left_ms as f32)
                     }
                 };
-                self.threshold.note(coldness);
-                self.candidates.push(Candidate { coldness, idle_seconds, offset });
+                self.candidates.push(Candidate { coldness, offset: offset as u32 });
                 bytes += size;
             }
             heat
         });
+        self.threshold.note(self.candidates.iter().map(|candidate| candidate.coldness));
+        self.census.count(segment.len(), all_bytes);
         self.census.fade();
         bytes
     }
 
     /// Keeps the candidates that are to go, the coldest first.
-    fn choose(&mut self, share: f64) {
-        self.threshold.aim(share);
-        let (most, mut beyond) = (OVER_SHARE * (share * self.candidates.len() as f64 + 1.0), 0.0);
-        self.candidates.retain(|candidate| {
-            let part = self.threshold.part_beyond(candidate.coldness);
-            beyond += part;
-            part > 0.0
-        });
+    fn choose(&mut self, segment: &Segment, wish: &Wish) {
+        self.threshold.aim(wish.share);
+        let most = OVER_SHARE * (wish.share * self.candidates.len() as f64 + 1.0);
+        self.candidates.retain(|candidate| self.threshold.is_reached_by(candidate.coldness));
+        let beyond = self.candidates.iter().map(|it| self.threshold.part_beyond(it.coldness)).sum();
+        let idle = |it: &Candidate| segment.at(it.offset as usize).idle_seconds(seconds(wish.now_ms));
         self.candidates.sort_by(|one, other| {
-            other.coldness.total_cmp(&one.coldness).then(other.idle_seconds.cmp(&one.idle_seconds))
+            other.coldness.total_cmp(&one.coldness).then_with(|| idle(other).cmp(&idle(one)))
         });
         let due = self.owed + most.min(beyond);
         self.candidates.truncate(due as usize);
         self.owed = due.fract();
     }
+}
+
+/// So many times sooner a key goes for having so many times the usual size; one that was just used does not go for it.
+#[inline]
+fn weight(relative_size: f32, heat: Heat) -> f32 {
+    relative_size.clamp(1.0 / SIZE_WEIGHT_MAX, if heat.is_fresh() { 1.0 } else { SIZE_WEIGHT_MAX })
 }

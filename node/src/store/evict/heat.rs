@@ -21,6 +21,16 @@ const LIVES_PER_USE: f32 = 3.0;
 /// From this age on a key that was never used cools ever faster: so a scan pushes out itself.
 const TRIAL_ROUNDS: f32 = 3.0;
 
+/// Of each heat.
+static COLDNESS: [f32; 1 << u8::BITS] = {
+    let (mut all, mut heat) = ([0.0; _], 0);
+    while heat < all.len() {
+        all[heat] = Heat(heat as u8).reckon_coldness();
+        heat += 1;
+    }
+    all
+};
+
 /// What is known of the uses of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(in crate::store) struct Heat(pub u8);
@@ -39,12 +49,12 @@ impl Heat {
     }
 
     /// Rounds in which it was used, up to seven: a burst counts once.
-    pub fn uses(self) -> u8 {
+    pub const fn uses(self) -> u8 {
         self.0 >> STEP_BITS
     }
 
-    fn step(self) -> usize {
-        usize::from(self.0) % AGES.len()
+    const fn step(self) -> usize {
+        self.0 as usize % AGES.len()
     }
 
     /// Has the hand never come by?
@@ -78,11 +88,15 @@ impl Heat {
     /// Its age over what its uses have earned: the higher, the sooner it goes. Of a key that the hand has passed.
     #[inline]
     pub(super) fn coldness(self) -> f32 {
+        COLDNESS[usize::from(self.0)]
+    }
+
+    const fn reckon_coldness(self) -> f32 {
         // The last use was somewhere in its round.
-        let age = f32::from(AGES[self.step()]) - 0.5;
+        let age = AGES[self.step()] as f32 - 0.5;
         match self.uses() {
             0 => age * (age / TRIAL_ROUNDS).max(1.0),
-            uses => age / (1.0 + LIVES_PER_USE * f32::from(uses)),
+            uses => age / (1.0 + LIVES_PER_USE * uses as f32),
         }
     }
 }

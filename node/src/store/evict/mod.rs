@@ -57,8 +57,8 @@ impl Policy {
     }
 
     #[inline]
-    fn lets_go(self, entry: EntryRef<'_>) -> bool {
-        (!self.is_volatile || entry.deadline_ms().is_some()) && !is_reserved(entry.key())
+    fn lets_go(self, key: &[u8], entry: EntryRef<'_>) -> bool {
+        (!self.is_volatile || entry.deadline_ms().is_some()) && !is_reserved(key)
     }
 }
 

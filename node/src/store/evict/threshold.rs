@@ -40,13 +40,14 @@ impl Default for Threshold {
 }
 
 impl Threshold {
-    /// A key was seen.
+    /// Keys were seen that are so cold.
     #[inline]
-    pub fn note(&mut self, coldness: f32) {
-        let grade = Grade::of(coldness);
-        self.counts[grade.0] += 1;
-        self.seen += 1;
-        self.colder += u32::from(grade > self.border);
+    pub fn note(&mut self, keys: impl ExactSizeIterator<Item = f32>) {
+        self.seen += keys.len() as u32;
+        for grade in keys.map(Grade::of) {
+            self.counts[grade.0] += 1;
+            self.colder += u32::from(grade > self.border);
+        }
     }
 
     /// Sets it so that this share of the keys is beyond it, from 0 to 1.
@@ -64,6 +65,12 @@ impl Threshold {
             self.border.0 -= 1;
         }
         self.part = (wanted - f64::from(self.colder)) / f64::from(self.counts[self.border.0].max(1));
+    }
+
+    /// Are any keys beyond it that are so cold?
+    #[inline]
+    pub fn is_reached_by(&self, coldness: f32) -> bool {
+        Grade::of(coldness).0 >= self.border.0 + usize::from(self.part == 0.0)
     }
 
     /// Which part of the keys that are so cold is beyond it, from 0 to 1.
@@ -97,10 +104,11 @@ mod tests {
                 let share = f64::from(sixteenths) / 16.0;
                 all.push(coldness);
                 all.sort_unstable();
-                (0..2).for_each(|_| threshold.note(coldness.into()));
+                threshold.note([coldness.into(); 2].into_iter());
                 threshold.aim(share);
                 let parts: Vec<f64> = all.iter().map(|&it| threshold.part_beyond(it.into())).collect();
                 prop_assert!(parts.is_sorted());
+                prop_assert!(all.iter().zip(&parts).all(|(&it, &part)| threshold.is_reached_by(it.into()) == (part > 0.0)));
                 prop_assert!((parts.iter().sum::<f64>() - share * all.len() as f64).abs() < 1e-6);
             }
             threshold.fade();

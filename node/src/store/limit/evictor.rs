@@ -15,6 +15,7 @@ use crate::replication::effect::Effects;
 use crate::replication::primary::Admission;
 use crate::store::evict::{Hand, Policy, ROUND_SHARE, Visit, Wish};
 use crate::store::partition::{Partition, Role};
+use crate::store::row::AT_ONCE;
 
 /// By this factor more is taken than is wanted, if a round finds as much as the last: keys differ in size.
 const SPARE: f64 = 1.5;
@@ -170,7 +171,11 @@ impl Evictor {
 
     /// Makes room in the segment whose turn it is; also the bytes that are free now.
     fn visit(&mut self, node: &Node, wish: &Wish) -> Result<(Visit, u64), Skip> {
-        let id = self.hand.partition(node.store().len()) as PartitionId;
+        let id = self.hand.partition(node.store().len());
+        if id.is_multiple_of(AT_ONCE) && self.hand.is_at_start() {
+            node.store().warm_fronts(id);
+        }
+        let id = id as PartitionId;
         if !node.store().is_served(id) {
             return Err(Skip::Nothing);
         }

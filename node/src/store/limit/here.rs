@@ -22,7 +22,8 @@ use crate::env::Tick;
 use crate::node::Node;
 use crate::store::evict::Policy;
 
-/// A write makes so many times the room that it takes at most, and usually while far too much is used.
+/// A write makes so many times the room that it takes at most; usually while far too much is used, or where the node has
+/// no copies of other primaries.
 const PAYS: f64 = 2.0;
 /// So long everything is taken to be as the last look at it has found it, as a multiple of the time that such a look took:
 /// the larger part of a processor's time is for other work.
@@ -117,7 +118,9 @@ impl Here {
             }
             _ => {
                 let price = shares.price(node.id());
-                let price = if excess.is_pressing() { (PAYS * price).max(1.0) } else { price };
+                // An entry takes more than its request tells. Where no other primary helps, the rest would be left to the task.
+                let pays_more = excess.is_pressing() || shares.part(node.id()) >= 1.0;
+                let price = if pays_more { (PAYS * price).max(1.0) } else { price };
                 let due = excess.bytes.min((bytes as f64 * price.min(PAYS)) as u64);
                 if work.evictor.pay(node, policy, due) == due || !excess.is_pressing() {
                     return Room::Enough;

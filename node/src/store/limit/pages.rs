@@ -12,6 +12,8 @@ use crate::admin::process;
 
 /// Far from the limit is so many bytes below it: what can be written between two looks.
 const FAR_BYTES: u64 = 128 << 20;
+/// Up to this limit there are none, bytes: few would be left in the full node, and they would have cost a thirtieth of its keys.
+const SMALL_LIMIT_BYTES: u64 = 2 * FAR_BYTES;
 /// A node has shrunk when this part of the most that it had is gone.
 const SHRUNK_PART: u64 = 16;
 /// It has given memory back when this part of the most that was resident is not any more.
@@ -46,7 +48,7 @@ impl LargePages {
     }
 
     fn are_wanted(&mut self, data: u64, long: u64, resident: u64, limit: u64) -> bool {
-        let is_far = limit == 0 || resident + FAR_BYTES < limit;
+        let is_far = limit == 0 || limit > SMALL_LIMIT_BYTES && resident + FAR_BYTES < limit;
         let (short, resident) = (data.saturating_sub(long), resident.saturating_sub(long));
         let grows = short >= self.short_peak + GROWTH_BYTES;
         (self.short_peak, self.resident_peak) =
@@ -68,6 +70,12 @@ mod tests {
         assert!(!pages.are_wanted(much, 0, much, much + FAR_BYTES));
         assert!(!pages.are_wanted(much / 2, 0, much / 2, 0));
         assert!(pages.are_wanted(much - 1, 0, much, 0));
+    }
+
+    #[test]
+    fn never_under_a_small_limit() {
+        let at_the_start = |mib: u64| LargePages::default().are_wanted(0, 0, 20 << 20, mib << 20);
+        assert_eq!([0, 256, 512].map(at_the_start), [true, false, true]);
     }
 
     #[test]

@@ -140,7 +140,8 @@ impl Watch {
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
         node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
         let buffers = (self.held + node.limit.arrived.load(Relaxed)).min(unexplained);
-        node.limit.note_waste(resident - buffers, data);
+        // Moving short allocations does nothing about what is kept for long ones.
+        node.limit.note_waste((resident - buffers).saturating_sub(allocator::kept_bytes()), data);
         if buffers <= data.max(DATA_MIN) / HELD_PART {
             node.limit.learn(resident - buffers, data, &mut self.losses);
         }
