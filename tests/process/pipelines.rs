@@ -90,6 +90,40 @@ fn an_mget_tells_what_each_key_holds_wherever_that_is_and_counts_once() {
 }
 
 #[test]
+fn an_mset_replaces_whatever_was_there_in_its_order_and_outlives_its_primary() {
+    let _alone = alone();
+    let mut cluster = Cluster::start(3);
+    let keys: Vec<String> = (0..300).map(|number| format!("{{{}}}{number}", number / 2)).collect();
+    let value = |at: usize| if at % 97 == 50 { "v".repeat(9000) } else { at.to_string() };
+    let mut own = keys.iter().filter(|key| cluster.primary_of(key) == 0);
+    let [watched, awaited] = [0, 9].map(|skipped| own.nth(skipped).expect("a third of them"));
+    let [mut client, mut watcher, mut waiter] = [0; 3].map(|node| cluster.client(node));
+    for (key, form) in keys.iter().zip(["RPUSH # item", "SET # old EX 1000", "DEL #"].iter().cycle()) {
+        assert_eq!(client.call(&form.replace('#', key)).expect("a write").error(), None);
+    }
+    assert!(watcher.call(&format!("WATCH {watched}")).expect("WATCH").is_ok());
+    // A row ends at a partition in which somebody waits.
+    waiter.send(&encode(&[b"BLPOP", format!("{awaited}:list").as_bytes(), b"0"])).expect("BLPOP");
+    wait::until("a client waits", PATIENCE, || match client.figure("blocked_clients") {
+        0 => Err("none does".to_owned()),
+        _ => Ok(()),
+    });
+
+    let pairs = keys.iter().enumerate().map(|(at, key)| format!(" {key} first {key} {}", value(at)));
+    assert!(client.call(&format!("MSET{}", pairs.collect::<String>())).expect("MSET").is_ok());
+    let unit = watcher.pipeline(&["MULTI", &format!("DEL {watched}"), "EXEC"].map(words)).expect("replies");
+    assert_eq!(unit[2], Reply::Null);
+
+    cluster.kill(0);
+    let mut client = cluster.client(1);
+    for (at, key) in keys.iter().enumerate() {
+        let told =
+            client.pipeline(&["GET", "TTL"].map(|name| words(&format!("{name} {key}")))).expect("replies");
+        assert_eq!((told[0].text(), told[1].integer()), (value(at), Some(-1)), "{key}");
+    }
+}
+
+#[test]
 fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
     let _alone = alone();
     let mut cluster = Cluster::start(3);

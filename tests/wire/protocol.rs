@@ -133,8 +133,9 @@ fn a_row_of_reads_and_writes_is_answered_as_each_alone() {
     let before = in_rows(&server);
     let together = connection.pipeline(&row).expect("replies");
     assert!(server.pid().is_none() || in_rows(&server) > before, "the row was one");
-    // In another database each takes the general way.
     assert!(connection.call("SELECT 3").expect("SELECT").is_ok());
+    assert!(server.pid().is_none() || connection.call("CLIENT NO-TOUCH ON").expect("CLIENT").is_ok());
+    let before = in_rows(&server);
     for (request, reply) in row.iter().zip(together) {
         assert_eq!(
             connection.pipeline(std::slice::from_ref(request)).expect("a reply"),
@@ -142,6 +143,7 @@ fn a_row_of_reads_and_writes_is_answered_as_each_alone() {
             "{request:?}"
         );
     }
+    assert_eq!(in_rows(&server), before, "each took the general way");
 }
 
 /// How many commands have run in rows; 0 on a server of another kind.

@@ -134,10 +134,16 @@ impl Batch {
             notable::note_keys(node, spec, args, caller.database);
         }
         self.effects.end();
+        self.discard_garbage(node);
+        true
+    }
+
+    /// Hands on the large values that its commands have removed. To be called without any partition's lock.
+    #[inline]
+    pub(super) fn discard_garbage(&mut self, node: &Node) {
         if self.effects.has_garbage() {
             node.discard(self.effects.take_garbage());
         }
-        true
     }
 
     /// As [`Self::execute_held`]; under a memory limit a write has leeway, and what it has brought is noted.

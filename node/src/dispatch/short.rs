@@ -10,6 +10,7 @@
 //! What is promised is what `Batch::execute_for` promises: the lease was valid when the batch began, the primary admits
 //! the command under its partition's lock, and the answer waits for the copies.
 
+use std::num::NonZeroU64;
 use std::ops::Range;
 
 use korum_protocol::command::{CommandId, lookup};
@@ -70,6 +71,12 @@ fn find(
     Ok((id, store.presumed_position(database, request.key)))
 }
 
+/// May so many bytes be written in a row, as far as others go? No client has to be told, and the copies have room.
+#[inline]
+pub(super) fn may_write(node: &Node, id: PartitionId, bytes: usize) -> bool {
+    !node.clients.tracker.is_wanted() && node.room_on_copies(id, bytes) == Room::Enough
+}
+
 /// Asks for who serves a partition: the map is too large to stay in a processor's caches.
 #[inline]
 pub fn fetch_route(view: &View, id: PartitionId) {
@@ -98,7 +105,7 @@ impl Batch {
             if let Some(value) = request.value {
                 let bytes = request.key.len() + value.len();
                 *written.get_or_insert(0) += bytes;
-                if node.clients.tracker.is_wanted() || node.room_on_copies(place.0, bytes) != Room::Enough {
+                if !may_write(node, place.0, bytes) {
                     return 0;
                 }
             }
@@ -136,20 +143,21 @@ impl Batch {
             }
             let is_done = match request.value {
                 None => self.get(node, partition, id, place, caller),
-                Some(value) => self.set(node, partition, id, place, value, request),
+                Some(value) => self.set(node, partition, id, place, value, request.ttl_ms),
             };
             if !is_done {
                 self.take_back();
                 break;
+            }
+            if request.value.is_some() {
+                self.out.extend_from_slice(b"+OK\r\n");
             }
             count += 1;
             self.called(request.command, None);
         }
         drop(row);
         self.short += count;
-        if self.effects.has_garbage() {
-            node.discard(self.effects.take_garbage());
-        }
+        self.discard_garbage(node);
         count + left
     }
 
@@ -200,16 +208,16 @@ impl Batch {
         true
     }
 
-    /// A write of `value`, the same. Only where no client has to be told.
-    #[inline]
-    fn set(
+    /// A write of `value`, the same, but it writes no answer. Only where there is room.
+    #[inline(always)]
+    pub(super) fn set(
         &mut self,
         node: &Node,
         held: &mut Held<'_>,
         id: PartitionId,
         place: Place<'_>,
         value: &[u8],
-        request: &Short<'_>,
+        ttl_ms: Option<NonZeroU64>,
     ) -> bool {
         let partition = &mut **held;
         let Role::Primary(primary) = &mut partition.role else { return false };
@@ -223,7 +231,7 @@ impl Batch {
         }
         let (keyspace, history) = (&mut partition.keyspace, &mut partition.history);
         let value = ValueRef::string(value);
-        let deadline_ms = request.ttl_ms.map(|ttl_ms| self.means.now_ms + ttl_ms.get());
+        let deadline_ms = ttl_ms.map(|ttl_ms| self.means.now_ms + ttl_ms.get());
         let before = keyspace.table_bytes() + history.memory_bytes();
         keyspace.tick(seconds(self.means.now_ms));
         keyspace.put(place, value, deadline_ms, self.effects.garbage_mut());
@@ -242,7 +250,6 @@ impl Batch {
         if keyspace.table_bytes() + history.memory_bytes() != before {
             held.count();
         }
-        self.out.extend_from_slice(b"+OK\r\n");
         self.note(node, place.key, id, position, true);
         true
     }

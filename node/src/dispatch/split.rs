@@ -22,14 +22,18 @@ use super::caller::Caller;
 use super::parts::{Combine, Into, Task, TaskRequest, TaskState};
 use super::room::longest_answer;
 use super::route::NOT_SERVED;
-use super::short::{Places, fetch_route};
+use super::short::{Places, fetch_route, may_write};
 use crate::node::Node;
+use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::database::presumed;
 use crate::store::keyspace::Place;
+use crate::store::limit::Room;
 use crate::store::row::AT_ONCE;
 
 /// What a key takes that is read in a row, with its share of the parsing.
 const READ: Duration = Duration::from_nanos(400);
+/// The same of one that is written.
+const WRITE: Duration = Duration::from_nanos(800);
 
 /// Fewer keys gain nothing by being fetched together: the first one was with those of the commands around it.
 const WARMED_MIN: usize = 3;
@@ -93,7 +97,7 @@ impl Whole<'_> {
         let (start, longest) = (batch.last().start, longest_answer(self.node));
         let has_copied_much = |batch: &Batch| batch.out.copied_since(start).len() >= COPIED_BYTES_MAX;
         for keys in keys.chunks(AT_ONCE) {
-            let done = if has_copied_much(batch) { 0 } else { self.read_row(batch, keys) };
+            let done = if has_copied_much(batch) { 0 } else { self.run_row(batch, keys) };
             let mut rest = keys[done..].iter();
             while batch.out.len_since(start) <= longest
                 && let Some(&key) = rest.next()
@@ -113,11 +117,14 @@ impl Whole<'_> {
         }
     }
 
-    /// Reads keys as a row of `GET`s would (`short`), up to the first of which that is not possible; how many those are.
-    fn read_row(&self, batch: &mut Batch, keys: &[Key]) -> usize {
-        let places = self.places_here(keys);
-        let mut row = self.node.store().hold(&places, false);
-        if !batch.takes_short_rows(self.caller) || batch.is_given_up() {
+    /// Reads or writes keys as a row of `GET`s or `SET`s would (`short`), up to the first of which that is not possible;
+    /// how many those are.
+    fn run_row(&self, batch: &mut Batch, keys: &[Key]) -> usize {
+        let (places, is_write) = (self.places_here(keys), self.is_write());
+        let may_run = batch.takes_short_rows(self.caller) && (!is_write || self.may_write_row(keys));
+        // Held in any case, which brings the keys nearer.
+        let mut row = self.node.store().hold(&places, is_write);
+        if !may_run || batch.is_given_up() {
             return 0;
         }
         let mut count = 0;
@@ -131,24 +138,44 @@ impl Whole<'_> {
                 key: presumed(self.caller.database, &self.args[key.at], &mut spare),
                 position: places[count].1,
             };
-            let held = row.partition(count);
-            if !held.is_some_and(|held| batch.get(self.node, held, key.partition, place, self.caller)) {
+            let has_run = row.partition(count).is_some_and(|held| {
+                if is_write {
+                    batch.set(self.node, held, key.partition, place, &self.args[key.at + 1], None)
+                } else {
+                    batch.get(self.node, held, key.partition, place, self.caller)
+                }
+            });
+            if !has_run {
                 return done;
             }
             count += 1;
-            batch.effort += READ;
+            batch.effort += if is_write { WRITE } else { READ };
         }
         keys.len()
+    }
+
+    /// Are these pairs of an `MSET` one short write together, and is there room for those that this node serves?
+    fn may_write_row(&self, keys: &[Key]) -> bool {
+        let bytes = |key: &Key| self.ranges(*key).iter().map(Range::len).sum();
+        let here = || keys.iter().filter(|key| self.is_here(**key));
+        here().next().is_some()
+            && keys.iter().map(bytes).sum::<usize>() <= SHORT_BYTES_MAX
+            && here().all(|key| may_write(self.node, key.partition, bytes(key)))
+            && self.node.room(here().map(bytes).sum(), 0) == Room::Enough
     }
 
     /// Runs any other, whose parts answer numbers or `OK`.
     fn sum_up(&self, batch: &mut Batch, keys: &[Key]) {
         let (mut sum, tasks) = (0, batch.tasks.len());
         for keys in keys.chunks(AT_ONCE) {
-            if keys.len() >= WARMED_MIN {
-                self.node.store().warm(&self.places_here(keys), self.spec.flags.contains(Flags::WRITE));
+            let mut done = 0;
+            if self.spec.id == CommandId::MSet {
+                done = self.run_row(batch, keys);
+                batch.discard_garbage(self.node);
+            } else if keys.len() >= WARMED_MIN {
+                self.node.store().warm(&self.places_here(keys), self.is_write());
             }
-            for &key in keys {
+            for &key in &keys[done..] {
                 if !self.run(batch, key) {
                     continue;
                 }
@@ -201,6 +228,10 @@ impl Whole<'_> {
         [0, key.at, key.at + self.width - 1].map(|at| self.args.ranges()[at].clone())
     }
 
+    fn is_write(&self) -> bool {
+        self.spec.flags.contains(Flags::WRITE)
+    }
+
     fn is_here(&self, key: Key) -> bool {
         self.view.row(key.partition).primary == Some(self.node.id())
     }
@@ -209,7 +240,7 @@ impl Whole<'_> {
     fn places_here(&self, keys: &[Key]) -> Places {
         let store = self.node.store();
         let place = |key: &Key| {
-            store.fetch(key.partition, false);
+            store.fetch(key.partition, self.is_write());
             (key.partition, store.presumed_position(self.caller.database, &self.args[key.at]))
         };
         keys.iter().filter(|key| self.is_here(**key)).map(place).collect()
