@@ -20,6 +20,7 @@ SET lock:# token NX PX 30000
 GET s:#
 GET missing:#
 MGET{" s:#" * 10}
+MSET{f" s:# {VALUE}" * 10}
 INCR n:#
 INCRBYFLOAT f:# 0.1
 APPEND a:# more

@@ -12,6 +12,7 @@ import statistics
 
 from bench.report import Report
 from bench.servers import fields_of, forget_peak
+from resp import Disconnected
 
 CASES = ("alone", "three", "copies", "join", "drain")
 SIZES = ("100", "50000..200000", "100", "3000..7000", "20", "1000000")
@@ -56,14 +57,15 @@ def measure(bench, options, report, case):
     fitting = limit * (1 if case == "alone" else 2)
     while case == "copies" and len(limited) > 1:
         limited.pop(0).call("CONFIG", "SET", "maxmemory", "0")
-    first = 0
+    first, drained = 0, None
     for number, size in enumerate(options.sizes):
         if (case, number) == ("join", 1):
             limited.append(cluster.new_node())
             cluster.launch(limited[-1], cluster.nodes[:1], flags)
             cluster.wait_answering(limited[-1], 20)
         if (case, number) == ("drain", 1):
-            server.call("KORUM", "DRAIN", limited.pop().call("CLUSTER", "MYID").decode())
+            drained = limited.pop()
+            server.call("KORUM", "DRAIN", drained.call("CLUSTER", "MYID").decode())
         for node in limited:
             forget_peak(node.pid)
         ends = [int(end) for end in size.split("..")]
@@ -78,17 +80,21 @@ def measure(bench, options, report, case):
         memory = [fields_of(node.call("INFO", "memory")) for node in limited]
         peak, used, data = (100 * max(int(one[name]) for one in memory) / limit
                             for name in ("used_memory_rss_peak", "used_memory_peak", "used_memory_dataset"))
-        share = None if case == "copies" else 100 * least_share(server)  # nobody writes to the third
+        share = None if case == "copies" else 100 * least_share(server, drained)  # nobody writes to the third
         yield [f"{case}, {size} B", peak, used, data, share, told["per_second"] * each / (1 << 20),
                told["max_us"] / 1000, told["errors"]]
     bench.ends.pop()()
 
 
-def least_share(server):
+def least_share(server, drained):
     """Partitions are taken together by their holders: how large the smallest kind is, beside the average of the kinds."""
     sizes, kinds = {}, collections.defaultdict(list)
     for node in server.cluster.running():
-        sizes.update((id, size) for id, _, size, _ in json.loads(node.call("KORUM", "LOAD", "PARTITIONS"))["partitions"])
+        try:
+            sizes.update((id, size) for id, _, size, _ in json.loads(node.call("KORUM", "LOAD", "PARTITIONS"))["partitions"])
+        except Disconnected:
+            if node is not drained:  # which closes its ports a moment before it ends
+                raise
     slots_each = SLOTS // server.cluster.nodes[0].status()["partitions"]
     for first, last, *holders in server.cluster.nodes[0].call_cluster_port("CLUSTER", "SLOTS"):
         kinds[tuple(port for _, port, *_ in holders)] += [sizes.get(slot // slots_each, 0) for slot in range(first, last + 1)]

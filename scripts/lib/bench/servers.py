@@ -113,11 +113,16 @@ class Bench:
         return self
 
     def __exit__(self, *_):
+        self.end_all()
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+    def end_all(self):
+        """Ends the loads and servers that were started so far."""
         for one in self.loads:
             one.end()
         for end in reversed(self.ends):
             end()
-        shutil.rmtree(self.directory, ignore_errors=True)
+        self.ends, self.loads = [], []
 
     def load(self, **options):
         """A load that goes on beside others."""

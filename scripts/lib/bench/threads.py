@@ -49,7 +49,7 @@ def run(bench, options):
             prepare(node, case, numbers)
         rows, runs = itertools.cycle(rows_of(case.asks, numbers)), collections.defaultdict(list)
         for _, (workers, node) in itertools.product(range(options.rounds), nodes.items()):
-            runs[workers].append(measure(node, workers * CONNECTIONS_EACH, rows, case.reply * ROW, options.seconds))
+            runs[workers].append(measure(node, workers * CONNECTIONS_EACH, rows, case.reply, ROW, options.seconds))
         middle = {workers: medians(told) for workers, told in runs.items()}
         base = middle[options.workers[0]]
         table += [[name, workers, speed, ratio(speed, base[0]), cpu, ratio(cpu, base[1]), *cores]
@@ -76,8 +76,10 @@ def prepare(node, case, numbers):
                 connection.reader.readline()
 
 
-def measure(node, count, rows, replies, seconds):
-    """Requests per second, processor µs of the node for each, and the cores that node and load have used."""
+def measure(node, count, rows, reply, length, seconds):
+    """Sends rows of `length` requests on `count` connections. Returns requests per second, processor µs of the node for
+    each, and the cores that node and load have used."""
+    replies = reply * length
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(Connection(node.ports[0], timeout=30)) for _ in range(count)]
         began, used, own = time.monotonic(), node.cpu_seconds(), time.process_time()
@@ -90,7 +92,7 @@ def measure(node, count, rows, replies, seconds):
             connection = waiting.popleft()
             if (got := connection.reader.read(len(replies))) != replies:
                 raise Problem(f"unexpected replies: {got[:200]!r}")
-            requests += ROW
+            requests += length
             if time.monotonic() < began + seconds:
                 connections.append(connection)
         took, used, own = time.monotonic() - began, node.cpu_seconds() - used, time.process_time() - own

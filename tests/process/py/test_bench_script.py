@@ -121,6 +121,12 @@ class Runs(unittest.TestCase):
         self.assertEqual([row[1] for row in rows], [1, 2] * 4)
         self.assertTrue(all(row[2] > 0 for row in rows), rows)
 
+    def test_full(self):
+        _, told = self.script("full", "--limit", 6, "--sizes", 4000, "--rounds", 1, "--seconds", 0.1)
+        [row] = told["tables"][0]["rows"]
+        for keys in row[4:6]:
+            self.assertTrue(500 < keys < 2000, row)
+
     def test_memory(self):
         words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--refills", 1, "--rounds", 2, "--settle", 0.1, "--give-back", 0.1]
         _, told = self.script("memory", *words)
