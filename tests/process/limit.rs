@@ -314,7 +314,8 @@ fn a_partition_that_was_emptied_under_the_hand_does_not_delay_a_refusal() {
     assert!(client.call("CONFIG SET maxmemory-policy volatile-lru").expect("CONFIG").is_ok());
     assert_eq!(fill(client, "{other}", 6_000, &[]), []);
     let began = Instant::now();
-    let reply = client.call_bytes(&[b"SET", b"large", &vec![b'v'; 4_000_000]]).expect("SET");
+    // A short request: a long one may wait just as long at the brim, which has nothing to do with the hand.
+    let reply = client.call("SETRANGE large 4000000 v").expect("SETRANGE");
     assert_eq!(reply.error(), Some(OUT_OF_MEMORY));
     // For a partition that cannot be seen it waits a second.
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
