@@ -8,51 +8,82 @@
 
 use super::ROUND_SHARE;
 
-/// About so many keys count.
-const SAMPLES: f32 = 4096.0;
+/// Up to so many keys count.
+const SAMPLES: u32 = 4096;
+/// Idle times are counted in two bins for each power of two, up to the longest that an access mark tells.
+const BINS: usize = 2 * 24;
 
 /// Sums over keys.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Census {
-    keys: f32,
-    bytes: f32,
-    /// Those that the hand met for the first time.
-    strangers: f32,
-    /// Of these.
-    idle_seconds: f32,
+    keys: u32,
+    bytes: usize,
+    /// Those that the hand met for the first time, by how long they were idle.
+    strangers: [u32; BINS],
+}
+
+impl Default for Census {
+    fn default() -> Self {
+        Self { keys: 0, bytes: 0, strangers: [0; BINS] }
+    }
 }
 
 impl Census {
     /// Counts keys of so many bytes together.
     pub fn count(&mut self, keys: usize, bytes: usize) {
-        self.keys += keys as f32;
-        self.bytes += bytes as f32;
+        self.keys += keys as u32;
+        self.bytes += bytes;
     }
 
     /// One of them was never met before.
     pub fn count_stranger(&mut self, idle_seconds: u32) {
-        self.strangers += 1.0;
-        self.idle_seconds += idle_seconds as f32;
+        self.strangers[bin_of(idle_seconds).0] += 1;
     }
 
     /// What is beyond the last few thousand keys counts less.
     pub fn fade(&mut self) {
-        let kept = (SAMPLES / self.keys).min(1.0);
-        for sum in [&mut self.keys, &mut self.bytes, &mut self.strangers, &mut self.idle_seconds] {
-            *sum *= kept;
+        while self.keys > SAMPLES {
+            (self.keys, self.bytes) = (self.keys / 2, self.bytes / 2);
+            self.strangers = self.strangers.map(|count| count / 2);
         }
     }
 
     /// Which part of the usual size a byte is.
     pub fn keys_per_byte(&self) -> f32 {
-        (self.keys + 1.0) / (self.bytes + 1.0)
+        (self.keys + 1) as f32 / (self.bytes + 1) as f32
     }
 
     /// Rounds that a stranger would have been passed in, had the hand been going: none, if it has.
+    ///
+    /// So many would have made room for those that came after it, and for half of those of its own second. How long
+    /// that took does not count: after a pause all keys of a scan would be new, and those that were read before it old.
     pub fn missed_rounds(&self, idle_seconds: u32) -> usize {
-        // So many would have made room for all strangers, the oldest of which is idle for twice the mean.
-        let rounds = self.strangers / (self.keys + 1.0) / ROUND_SHARE as f32;
-        let longest = 2.0 * self.idle_seconds / (self.strangers + 1.0) + 1.0;
-        (rounds * (idle_seconds as f32 / longest).min(1.0)) as usize
+        let (bin, part) = bin_of(idle_seconds);
+        let later = self.strangers[..bin].iter().sum::<u32>() as f32 + part * self.strangers[bin] as f32;
+        (later / ((self.keys + 1) as f32 * ROUND_SHARE as f32)) as usize
+    }
+}
+
+/// The bin of an idle time, and which part of that bin lies before the middle of its second.
+fn bin_of(idle_seconds: u32) -> (usize, f32) {
+    let shift = idle_seconds.max(2).ilog2() - 1;
+    let (bin, width) = (2 * shift + (idle_seconds >> shift), 1_u32 << shift);
+    ((bin as usize).min(BINS - 1), ((idle_seconds % width) as f32 + 0.5) / width as f32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strangers_are_spread_over_the_rounds_of_a_whole_turnover_at_any_pace() {
+        for seconds_apart in [1, 7, 100, 16_000] {
+            let mut census = Census::default();
+            census.count(1000, 0);
+            (0..1000).for_each(|rank| census.count_stranger(rank * seconds_apart));
+            let rounds: Vec<_> = (0..1000).map(|rank| census.missed_rounds(rank * seconds_apart)).collect();
+            assert!(rounds.is_sorted());
+            assert_eq!([rounds[0], rounds[280], rounds[530]], [0, 4, 8]);
+        }
     }
 }

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::census::Census;
 use super::threshold::Threshold;
-use super::{Heat, Order, Policy};
+use super::{Order, Policy};
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
 use crate::store::entry::Outline;
@@ -191,13 +191,17 @@ impl Hand {
             let may_go = wish.policy.lets_go(key, entry) && !self.spared.iter().any(|it| it == key);
             let mut heat = entry.heat().passed(entry.was_used(), turn);
             all_bytes += size;
+            let mut is_fresh = heat.is_fresh();
             if entry.heat().is_unseen() {
-                self.census.count_stranger(entry.idle_seconds(now));
-                heat = heat.older(usual.missed_rounds(entry.idle_seconds(now)));
+                let idle_seconds = entry.idle_seconds(now);
+                self.census.count_stranger(idle_seconds);
+                heat = heat.older(usual.missed_rounds(idle_seconds));
+                // A second may have begun just now.
+                is_fresh = heat.is_fresh() || idle_seconds <= 1;
             }
             if may_go {
                 let coldness = match wish.policy.order {
-                    Order::Use => heat.coldness() * weight(size as f32 * keys_per_byte, heat),
+                    Order::Use => heat.coldness() * weight(size as f32 * keys_per_byte, is_fresh),
                     Order::Chance => self.random.random(),
                     Order::Deadline => {
                         let left_ms = entry.deadline_ms().unwrap_or(u64::MAX).saturating_sub(wish.now_ms);
@@ -233,6 +237,6 @@ impl Hand {
 
 /// So many times sooner a key goes for having so many times the usual size; one that was just used does not go for it.
 #[inline]
-fn weight(relative_size: f32, heat: Heat) -> f32 {
-    relative_size.clamp(1.0 / SIZE_WEIGHT_MAX, if heat.is_fresh() { 1.0 } else { SIZE_WEIGHT_MAX })
+fn weight(relative_size: f32, is_fresh: bool) -> f32 {
+    relative_size.clamp(1.0 / SIZE_WEIGHT_MAX, if is_fresh { 1.0 } else { SIZE_WEIGHT_MAX })
 }

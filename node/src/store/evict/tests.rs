@@ -113,13 +113,27 @@ fn what_is_wanted_often_survives_a_scan() {
 }
 
 #[test]
+fn what_was_read_survives_the_scan_that_fills_a_cache_whatever_the_pause_before_it() {
+    for (pause_ms, ms_per_key) in [(0, 0), (1000, 0), (5000, 0), (5000, 1), (600_000, 0), (600_000, 10)] {
+        for mut cache in [64, 4096].map(|partitions| Cache::new(partitions, "allkeys-lfu")) {
+            assert_eq!([cache.ask(0..300), cache.ask(0..300)], [0, 300]);
+            for number in 0..3000 {
+                cache.wish.now_ms = pause_ms + ms_per_key * number;
+                cache.put(1000 + number, 10, None);
+            }
+            assert_eq!(cache.held(0..300), 300, "after {pause_ms} ms, with {ms_per_key} for a key");
+        }
+    }
+}
+
+#[test]
 fn a_key_that_was_hammered_once_outlasts_unused_ones_but_not_for_ever() {
     for mut cache in Cache::of_each_kind("allkeys-lru") {
         (0..100).for_each(|_| _ = cache.ask(0..1000));
-        cache.ask(1000..10_000);
+        cache.ask(1000..9000);
         let kept = cache.held(0..1000);
         assert!(kept > 980, "{kept} of 1000");
-        cache.ask(10_000..100_000);
+        cache.ask(9000..100_000);
         assert_eq!(cache.held(0..1000), 0);
     }
 }
