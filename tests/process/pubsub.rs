@@ -284,3 +284,41 @@ fn events_of_keys_are_told_at_every_node() {
         assert_eq!(told, expected, "each once");
     }
 }
+
+#[test]
+fn nothing_overtakes_what_a_script_has_published() {
+    const SCRIPT: &str = "redis.call('publish','news',ARGV[1]..('.'):rep(ARGV[2]))";
+    let _alone = alone();
+    let cluster = Cluster::start(3);
+    let mut listeners: Vec<_> =
+        cluster.nodes.iter().map(|it| listener(it.client, "SUBSCRIBE news")).collect();
+    let mut client = cluster.client(0);
+    for round in 0..100 {
+        // A long message travels in pieces, which short frames pass.
+        let padding = if round % 10 == 0 { 1 << 20 } else { 0 };
+        let first = &format!("EVAL {SCRIPT} 1 {round} a {padding}")[..];
+        let keyless = &format!("EVAL {SCRIPT} 0 a {padding}")[..];
+        let [same_key, other_key] = [round, round + 1].map(|key| format!("EVAL {SCRIPT} 1 {key} b 0"));
+        let plain = "PUBLISH news b";
+        let cases: [&[&[&str]]; _] = [
+            &[&[first], &[plain]],
+            &[&[first], &[&other_key]],
+            &[&[first, plain]],
+            &[&[first, &same_key]],
+            &[&[keyless, plain]],
+            &[&["MULTI", first, "EXEC", plain]],
+            &[&["MULTI", first, plain, "EXEC"]],
+        ];
+        for pipelines in cases {
+            for lines in pipelines {
+                client.send(&lines.iter().flat_map(|line| request(line)).collect::<Vec<_>>()).expect("sent");
+                lines.iter().for_each(|_| assert_eq!(client.reply().expect("a reply").error(), None));
+            }
+            for listener in &mut listeners {
+                let heard =
+                    [(); 2].map(|()| listener.reply().expect("a message").items()[2].text().remove(0));
+                assert_eq!(heard, ['a', 'b'], "{pipelines:?}");
+            }
+        }
+    }
+}

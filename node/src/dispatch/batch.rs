@@ -65,6 +65,8 @@ pub struct Batch {
     pub(super) operations: Vec<Operation>,
     /// What was published and is not everywhere yet.
     pub(super) published: Vec<Published>,
+    /// Its scripts have published something that other nodes may not have yet.
+    pub(super) needs_receipts: bool,
     pub(super) waits: Waits,
     /// Partitions with a command that could not run yet: later commands on them wait behind it.
     pub(super) blocked: Vec<PartitionId>,
@@ -134,6 +136,7 @@ impl Batch {
             tasks: Vec::new(),
             operations: Vec::new(),
             published: Vec::new(),
+            needs_receipts: false,
             waits: Waits::default(),
             blocked: Vec::new(),
             scratch: Rope::new(),
@@ -201,6 +204,7 @@ impl Batch {
         self.late.clear();
         self.operations.clear();
         self.published.clear();
+        self.needs_receipts = false;
         self.waits.clear();
         self.blocked.clear();
         self.task_bytes = 0;
@@ -476,6 +480,7 @@ impl Batch {
         let names = Names::of(&databases, caller);
         let call = self.means.call(node, *args, &names, &mut keyspace, &mut effects, reply);
         run(&mut Call { allowance: allowance(node), ..call });
+        self.needs_receipts |= publish::needs_receipts(node, &effects);
         publish::announce(node, &mut effects, &databases);
     }
 }

@@ -136,7 +136,8 @@ impl Batch {
     /// the batch is finished.
     fn publish(&mut self, node: &Node, view: &View, is_shard: bool, args: &Args<'_>, caller: Caller) {
         let has_others = caller.port != Port::Forwarded && others(node, view).next().is_some();
-        let is_late = self.has_tasks() || caller.port != Port::Forwarded && !self.waits.is_empty();
+        let is_unsettled = !self.waits.is_empty() || self.needs_receipts;
+        let is_late = self.has_tasks() || caller.port != Port::Forwarded && is_unsettled;
         if !has_others && !is_late && !node.clients.hub.has_listeners(is_shard) {
             return self.reply(caller.version).integer(0);
         }
@@ -278,6 +279,23 @@ fn announce_all(node: &Node, effects: &mut Effects, databases: &Databases) {
         encode(&message, &mut requests);
     }
     node.forwards().tell_all(&requests);
+}
+
+/// Is a script's message about to be [announced](announce) to other nodes? Then its answer [waits](until_received) for them:
+/// the next message of its client may take another way.
+#[inline]
+pub(super) fn needs_receipts(node: &Node, effects: &Effects) -> bool {
+    effects.notices.has_published() && others(node, &node.view()).next().is_some()
+}
+
+/// Waits until other nodes have handed over what was announced so far; for half of the time until `deadline` at most, so
+/// that a node that is silent fails no script.
+pub(super) async fn until_received(node: &Node, deadline: Tick) {
+    let now = node.clock().now();
+    let until = now + PEERS_WAIT.min(deadline.since(now) / 2);
+    for receipt in node.forwards().receipts() {
+        receipt.wait_at_most(until.since(node.clock().now())).await;
+    }
 }
 
 /// The setting of which events are told.

@@ -6,6 +6,7 @@
 use super::batch::Batch;
 use super::finish::LOOK_AGAIN;
 use super::parts::{Failure, Operation};
+use super::publish;
 use crate::env::Tick;
 use crate::env::mistake::{Mistake, makes};
 use crate::env::witness::{self, Answered};
@@ -18,8 +19,10 @@ impl Batch {
     /// the last operation was executed.
     #[must_use]
     pub fn is_settled(&self, node: &Node, done_at: Tick) -> bool {
-        let is_settled =
-            self.waits.are_acknowledged() && self.run.is_some() && self.is_leased_at(node, done_at);
+        let is_settled = self.waits.are_acknowledged()
+            && !self.needs_receipts
+            && self.run.is_some()
+            && self.is_leased_at(node, done_at);
         if is_settled {
             self.tell(node);
         }
@@ -36,8 +39,11 @@ impl Batch {
         self.tell(node);
     }
 
-    /// Waits until what was executed here is on every holder.
+    /// Waits until what was executed here is on every holder, and what it has published at every node.
     pub(super) async fn settle(&mut self, node: &Node, deadline: Tick) {
+        if std::mem::take(&mut self.needs_receipts) {
+            publish::until_received(node, deadline).await;
+        }
         if self.waits.is_empty() {
             return;
         }

@@ -18,7 +18,7 @@
 //!                                           now it has not executed, and it can be sent elsewhere)
 //! ```
 //! A frame that is longer than a piece is cut, and small ones pass it; so the frames of one batch may arrive in any
-//! order, and a batch whose order matters waits for the answers of what must come first.
+//! order, and a batch whose order matters waits for the answers of what must come first. What is told keeps its order.
 
 mod answers;
 mod channel;
@@ -43,6 +43,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use self::channel::{Channel, Unsent};
+use self::glance::GLANCE_SINCE;
 use super::peer::{Backoff, Cutter, FrameReader, FrameWriter, PeerConnection, Purpose, dial};
 use crate::config::transfer_time;
 use crate::dispatch::caller::CALLER_BYTES;
@@ -124,6 +125,15 @@ impl Pending {
             left = BETWEEN_PIECES;
         }
     }
+
+    /// Waits until it has any outcome, and no longer than `time`.
+    pub async fn wait_at_most(self, time: Duration) {
+        if let Some((channel, _, receiver)) = self.sent
+            && tokio::time::timeout(time, receiver).await.is_err()
+        {
+            channel.doubted.notify_one();
+        }
+    }
 }
 
 /// The forward connections to all peers.
@@ -159,6 +169,16 @@ impl Forwards {
         if let Some(channel) = channels.get(&peer) {
             channel.tell(requests);
         }
+    }
+
+    /// Asks all peers that are connected for an answer once they have taken what was told to them so far; never waits.
+    #[must_use]
+    pub fn receipts(&self) -> Vec<Pending> {
+        let ask = |channel: &Arc<Channel>| Pending {
+            sent: channel.ask_for_receipt().map(|(id, receiver)| (Arc::clone(channel), id, receiver)),
+        };
+        let channels = self.by_peer.read().unwrap_or_else(PoisonError::into_inner);
+        channels.values().filter(|channel| channel.version >= GLANCE_SINCE).map(ask).collect()
     }
 
     fn open(&self, peer: NodeId, reader: &FrameReader) -> Arc<Channel> {
@@ -228,9 +248,11 @@ async fn write_requests(
             is_idle = false;
             write_or_add(kind, &head, requests, writer, &mut large).await?;
         }
-        while let Some(body) = channel.take_told() {
+        while !large.holds(TOLD)
+            && let Some(Unsent { kind, head, requests, .. }) = channel.take_told()
+        {
             is_idle = false;
-            write_or_add(TOLD, &[], body, writer, &mut large).await?;
+            write_or_add(kind, &head, requests, writer, &mut large).await?;
         }
         if !write_piece(node, writer, &mut large).await? && is_idle {
             channel.appended.notified().await;

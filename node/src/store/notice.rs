@@ -138,6 +138,13 @@ impl Notices {
         self.published.push((Bytes::copy_from_slice(channel), Bytes::copy_from_slice(message)));
     }
 
+    /// A script has published something.
+    #[must_use]
+    #[inline]
+    pub fn has_published(&self) -> bool {
+        !self.published.is_empty()
+    }
+
     /// Takes the messages that were published.
     #[must_use]
     pub fn take_published(&mut self) -> Vec<(Bytes, Bytes)> {

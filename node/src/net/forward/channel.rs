@@ -13,7 +13,9 @@ use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 use tokio::sync::{Notify, oneshot};
 
-use super::{Answer, Answers, CANCEL, FRAME_BYTES, ForwardError, Outcome, REQUEST_HEADER_BYTES};
+use super::{
+    Answer, Answers, CANCEL, FRAME_BYTES, ForwardError, GLANCE, Outcome, REQUEST_HEADER_BYTES, TOLD,
+};
 use crate::dispatch::track;
 use crate::net::peer::FrameReader;
 
@@ -30,6 +32,9 @@ struct Waiting {
     answers: Vec<Option<Answer>>,
     sender: oneshot::Sender<Outcome>,
 }
+
+/// The number of a frame, and where its answers come.
+type Asked = (u64, oneshot::Receiver<Outcome>);
 
 /// One connection to one peer.
 pub struct Channel {
@@ -64,6 +69,10 @@ impl Unsent {
         Self { id, kind, head, requests }
     }
 
+    fn told(requests: Rope) -> Self {
+        Self { id: 0, kind: TOLD, head: Head::new(), requests }
+    }
+
     fn len(&self) -> usize {
         self.head.len() + self.requests.len()
     }
@@ -75,8 +84,8 @@ struct State {
     unsent: VecDeque<Unsent>,
     /// Some of what was told found no room.
     has_lost: bool,
-    /// Requests that nobody answers, in bodies of frames that are not cut.
-    told: VecDeque<Rope>,
+    /// Requests that nobody answers, and between them the frames that ask for receipts.
+    told: VecDeque<Unsent>,
     /// Bytes of both: of frames that are not cut, and of those that will be.
     short_bytes: usize,
     long_bytes: usize,
@@ -102,6 +111,11 @@ impl State {
     fn push(&mut self, frame: Unsent) {
         *self.sum_for(frame.len()) += frame.len();
         self.unsent.push_back(frame);
+    }
+
+    fn push_told(&mut self, frame: Unsent) {
+        *self.sum_for(frame.len()) += frame.len();
+        self.told.push_back(frame);
     }
 
     /// Takes answers to the requests of a batch from `first` on, and hands all of them on once none is missing. Those of a
@@ -151,16 +165,22 @@ impl Channel {
         Some(frame)
     }
 
-    /// Appends a frame whose `count` answers are waited for: its number, the parts of `head`, and `requests`. Gives that
-    /// number, and where the answers come; `None` if the connection takes no more.
-    pub(super) fn ask(
-        &self,
-        kind: u8,
-        head: &[&[u8]],
-        requests: Rope,
-        count: usize,
-    ) -> Option<(u64, oneshot::Receiver<Outcome>)> {
-        let frame = Unsent::new(self.ids.fetch_add(1, Ordering::Relaxed), kind, head, requests);
+    /// Appends a frame whose `count` answers are waited for: its number, the parts of `head`, and `requests`. Gives `None`
+    /// if the connection takes no more.
+    pub(super) fn ask(&self, kind: u8, head: &[&[u8]], requests: Rope, count: usize) -> Option<Asked> {
+        self.enqueue(Unsent::new(self.next_id(), kind, head, requests), count, State::push)
+    }
+
+    /// The same for a glance at no key, which stands behind all that was told.
+    pub(super) fn ask_for_receipt(&self) -> Option<Asked> {
+        self.enqueue(Unsent::new(self.next_id(), GLANCE, &[], Rope::new()), 1, State::push_told)
+    }
+
+    fn next_id(&self) -> u64 {
+        self.ids.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn enqueue(&self, frame: Unsent, count: usize, push: impl FnOnce(&mut State, Unsent)) -> Option<Asked> {
         let (id, (sender, receiver)) = (frame.id, oneshot::channel());
         {
             let mut state = self.state();
@@ -168,7 +188,7 @@ impl Channel {
                 return None;
             }
             state.waiting.insert(id, Waiting { count, answers: Vec::new(), sender });
-            state.push(frame);
+            push(&mut state, frame);
         }
         self.appended.notify_one();
         Some((id, receiver))
@@ -185,15 +205,15 @@ impl Channel {
         self.appended.notify_one();
     }
 
-    /// The next body of what nobody answers.
-    pub(super) fn take_told(&self) -> Option<Rope> {
+    /// The next frame of what is told.
+    pub(super) fn take_told(&self) -> Option<Unsent> {
         let mut state = self.state();
-        let Some(body) = state.told.pop_front() else {
+        let Some(frame) = state.told.pop_front() else {
             // Whatever was lost, caches are told to trust nothing.
-            return std::mem::take(&mut state.has_lost).then(track::everything);
+            return std::mem::take(&mut state.has_lost).then(|| Unsent::told(track::everything()));
         };
-        *state.sum_for(body.len()) -= body.len();
-        Some(body)
+        *state.sum_for(frame.len()) -= frame.len();
+        Some(frame)
     }
 
     pub(super) fn tell(&self, requests: &Rope) {
@@ -205,10 +225,12 @@ impl Channel {
             state.has_lost = true;
             return;
         }
-        *state.sum_for(requests.len()) += requests.len();
         match state.told.back_mut() {
-            Some(last) if last.len() + requests.len() <= FRAME_BYTES => last.append(requests),
-            _ => state.told.push_back(requests.clone()),
+            Some(last) if last.kind == TOLD && last.len() + requests.len() <= FRAME_BYTES => {
+                last.requests.append(requests);
+                state.short_bytes += requests.len();
+            }
+            _ => state.push_told(Unsent::told(requests.clone())),
         }
         drop(state);
         self.appended.notify_one();

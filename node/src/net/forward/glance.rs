@@ -17,7 +17,7 @@ use crate::dispatch::glance::{self, Glancer};
 use crate::node::Node;
 
 /// The version of the peer protocol that has them first.
-const GLANCE_SINCE: u8 = 13;
+pub(super) const GLANCE_SINCE: u8 = 13;
 
 /// One on its way; it may be dropped.
 pub struct Glance(Option<oneshot::Receiver<Outcome>>);

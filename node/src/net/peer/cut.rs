@@ -55,6 +55,12 @@ impl Cutter {
         self.under_way.iter().any(|cut| cut.offset > 0)
     }
 
+    /// A frame of this kind is still to be written, or the rest of one.
+    #[must_use]
+    pub fn holds(&self, kind: u8) -> bool {
+        self.under_way.iter().any(|cut| cut.kind == kind) || self.waiting.iter().any(|it| it.0 == kind)
+    }
+
     /// Bytes not written yet.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
