@@ -7,7 +7,7 @@ mod open;
 mod stop;
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use korum_protocol::id::Incarnation;
@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::dispatch::blocking::tend;
 use crate::dispatch::{functions, track};
 use crate::env::Clock;
-use crate::executor::{Executor, blocking, worker_number};
+use crate::executor::{Executor, blocking, lock, worker_number};
 use crate::net::connection::round;
 use crate::net::forward;
 use crate::net::http::Door;
@@ -160,7 +160,7 @@ async fn live(
         return Err(io::Error::other("the agreement thread ended").into());
     };
     let first = first.expect("waited for it");
-    let copies = recalled.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let copies = lock(&recalled).take();
     let node = Node::new(config, clock.clone(), Arc::clone(&cluster), Arc::clone(&executor), &first, copies)?;
 
     if let Some(tls) = tls {
@@ -275,7 +275,7 @@ fn recalling(config: &Config, clock: &Clock) -> (Arc<Mutex<Option<Store>>>, Reca
         let Some(Recalled { author, store }) = saved::recall(&dir, node, run, backlog_bytes, second)? else {
             return Ok(None);
         };
-        *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(store);
+        *lock(&slot) = Some(store);
         Ok(Some(Legacy { run: author.run, seen: author.epoch }))
     };
     (recalled, Arc::new(recall))

@@ -4,11 +4,13 @@
 //! Not here: deciding (`korum_protocol::acl`), the reply (`command::acl`).
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use korum_protocol::acl::{Denial, User};
 use korum_protocol::command::CommandSpec;
 use korum_protocol::resp::Args;
+
+use crate::executor::lock;
 
 /// Entries that are kept. Redis' `acllog-max-len`.
 pub const ENTRIES_MAX: usize = 128;
@@ -72,7 +74,7 @@ pub struct AclLog {
 
 impl AclLog {
     fn state(&self) -> MutexGuard<'_, (u64, VecDeque<Entry>)> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Notes a denial, at `now_ms` of Unix time.

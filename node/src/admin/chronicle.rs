@@ -5,8 +5,8 @@
 //! Not here: the log of the process (`log`).
 
 use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::{Liveness, Membership, NodeRecord, Row, View};
@@ -14,6 +14,7 @@ use korum_protocol::map::{Liveness, Membership, NodeRecord, Row, View};
 use super::health::has_all_copies;
 use super::json::{Object, list};
 use super::status::{client_address, is_moving};
+use crate::executor::lock;
 
 /// Most events that are kept: what fits a page.
 const EVENTS_MAX: usize = 50;
@@ -58,14 +59,14 @@ impl Chronicle {
     /// A list for programs.
     #[must_use]
     pub fn json(&self) -> String {
-        let events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let events = lock(&self.events);
         list(events.iter().map(|event| {
             Object::new().raw("at_ms", event.at_ms).raw("epoch", event.epoch).text("text", &event.text).end()
         }))
     }
 
     fn add(&self, event: Event) {
-        let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = lock(&self.events);
         events.truncate(EVENTS_MAX - 1);
         events.push_front(event);
     }

@@ -4,9 +4,11 @@
 //! Not here: measuring (`net::connection`, `net::forward::serve`), replies (`command::slow`).
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use korum_protocol::resp::Args;
+
+use crate::executor::lock;
 
 /// Arguments of an entry; more are counted.
 const ARGUMENTS_MAX: usize = 32;
@@ -40,7 +42,7 @@ pub struct SlowLog {
 
 impl SlowLog {
     fn state(&self) -> MutexGuard<'_, (u64, VecDeque<Entry>)> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Adds an entry; of all, the newest `len_max` stay.
@@ -123,7 +125,7 @@ pub struct Latency {
 
 impl Latency {
     fn kinds(&self) -> MutexGuard<'_, BTreeMap<&'static str, Delays>> {
-        self.kinds.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.kinds)
     }
 
     /// Notes a delay.

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::command_stats::{AllTotals, CommandStats};
 use super::hot::HotKeys;
 use super::notable::Notable;
 use crate::env::Tick;
+use crate::executor::lock;
 
 /// What is counted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -114,7 +115,7 @@ impl ThreadStats {
     }
 
     fn hot(&self) -> MutexGuard<'_, HotKeys> {
-        self.hot.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.hot)
     }
 
     /// Counts an error reply to a client, from its minus sign on.
@@ -135,7 +136,7 @@ impl ThreadStats {
             Ok(prefix) if !prefix.is_empty() => prefix,
             _ => "ERR",
         };
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = lock(&self.errors);
         if let Some(count) = errors.get_mut(prefix) {
             *count += 1;
         } else if errors.len() < ERROR_PREFIXES_MAX {
@@ -208,11 +209,11 @@ impl Stats {
             for (total, counter) in totals.counters.iter_mut().zip(&thread.counters) {
                 *total += counter.load(Relaxed);
             }
-            for (prefix, count) in thread.errors.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            for (prefix, count) in lock(&thread.errors).iter() {
                 *totals.errors.entry(prefix.clone()).or_default() += count;
             }
         }
-        let rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let rates = lock(&self.rates);
         [
             totals.commands_per_second,
             totals.bytes_in_per_second,
@@ -240,7 +241,7 @@ impl Stats {
     pub fn sample(&self, now: Tick) {
         let totals = self.totals();
         let seen = RATED.map(|counter| totals.get(counter));
-        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rates = lock(&self.rates);
         let time = now.since(rates.at);
         if time > Duration::ZERO {
             let before = rates.seen;
@@ -255,11 +256,11 @@ impl Stats {
     pub fn reset(&self) {
         for thread in &self.threads {
             thread.counters.iter().for_each(|counter| counter.store(0, Relaxed));
-            thread.errors.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            lock(&thread.errors).clear();
             thread.commands.reset();
             *thread.hot() = HotKeys::default();
         }
-        self.rates.lock().unwrap_or_else(PoisonError::into_inner).seen = Default::default();
+        lock(&self.rates).seen = Default::default();
     }
 }
 

@@ -8,14 +8,15 @@
 //! `confirm_window + lease` (and the clocks' drift) after its election, that no lease of its predecessor runs.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
 
 use crate::env::Tick;
 use crate::env::mistake::{Mistake, makes};
+use crate::executor::lock;
 
 /// The clocks of liveness. Defaults replace a killed node in tens of milliseconds and a silent one in about a second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,7 +100,7 @@ impl Lease {
 
     /// The leader granted `duration` in answer to a heartbeat that was sent at `sent_at`. Never shortens.
     pub fn extend(&self, sent_at: Tick, duration: Duration) {
-        let not_before = self.not_before.lock().unwrap_or_else(PoisonError::into_inner);
+        let not_before = lock(&self.not_before);
         if sent_at >= *not_before {
             self.until.fetch_max((sent_at + duration).0, Ordering::AcqRel);
         }
@@ -107,7 +108,7 @@ impl Lease {
 
     /// The permission ends now; answers to heartbeats sent before now extend nothing.
     pub fn revoke(&self, now: Tick) {
-        let mut not_before = self.not_before.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut not_before = lock(&self.not_before);
         *not_before = now.max(*not_before);
         self.until.store(0, Ordering::Release);
     }
@@ -120,12 +121,12 @@ impl Lease {
     /// The node stops: nothing extends the permission any more.
     #[must_use]
     pub fn is_given_back(&self) -> bool {
-        *self.not_before.lock().unwrap_or_else(PoisonError::into_inner) == Tick(u64::MAX)
+        *lock(&self.not_before) == Tick(u64::MAX)
     }
 
     /// The node does not stop after all: heartbeats sent from now on earn the permission again.
     pub fn take_up(&self, now: Tick) {
-        *self.not_before.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *lock(&self.not_before) = now;
     }
 }
 

@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 use std::collections::HashMap;
 use std::fmt::Write;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::{Bytes, BytesMut};
 use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::view::NodeList;
 use korum_protocol::map::{Liveness, NodeRecord, Row, View};
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
+
+use crate::executor::lock;
 
 /// The slots `start..=end` are served by `nodes[0]`; the others hold copies (if copies are listed).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -192,7 +194,7 @@ impl TopologyCache {
 
     /// The reply for this view. Serialized under the lock, so that a storm of clients costs one pass.
     pub fn reply(&self, view: &View, kind: TopologyKind, version: ProtocolVersion, manner: Manner) -> Bytes {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         if view.map.epoch < state.epoch {
             // A thread that still holds an older view answers from that, and disturbs nobody.
             drop(state);

@@ -23,6 +23,7 @@ use super::parameter::{IMMUTABLE, Meaning, PARAMETERS, Parameter};
 use super::rewrite;
 use super::settings::{Kind, LOSS, SETTINGS, Setting};
 use super::{Config, derive};
+use crate::executor::lock;
 use crate::net::tls::{self, Tls};
 
 /// Eviction policies, in the order in which Redis lists them; [`Live::policy`] is an index into this.
@@ -184,7 +185,7 @@ impl Live {
 
     /// Lets TLS take over what the settings say now, if the node speaks it. Waits for the disk.
     pub fn renew_tls(&self) {
-        let _turn = self.renewing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = lock(&self.renewing);
         self.follow_settings();
     }
 
@@ -254,7 +255,7 @@ impl Live {
         let Some(name) = found.iter().map(|(named, _)| named.name()).find(|name| is_of_tls(name)) else {
             return self.put(&found);
         };
-        let _turn = self.renewing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = lock(&self.renewing);
         // Before the state is held: a disk may be slow, and new maps wait for the state.
         let next = {
             let state = self.state();
@@ -367,7 +368,7 @@ impl Live {
     /// # Errors
     /// When the file cannot be read or written, or is not understood: it is what it was.
     pub fn save(&self) -> io::Result<()> {
-        let _turn = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = lock(&self.saving);
         let (own, of_file) = {
             let state = self.state();
             (Arc::clone(&state.own), Arc::clone(&state.of_file))

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed,
 };
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use super::intake::LONG_REQUEST_BYTES;
@@ -17,6 +17,7 @@ use super::pubsub::Counts;
 use super::session::PortKind;
 use super::wake::Wake;
 use crate::env::Tick;
+use crate::executor::lock;
 use korum_protocol::acl::DEFAULT;
 use korum_protocol::resp::ProtocolVersion;
 
@@ -196,7 +197,7 @@ impl Client {
     }
 
     fn labels(&self) -> MutexGuard<'_, Labels> {
-        self.labels.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.labels)
     }
 
     /// Tells what it does: once a batch, with the last command (`get`, `client|list`).

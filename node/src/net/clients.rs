@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -20,6 +20,7 @@ use super::pubsub::Hub;
 use super::session::PortKind;
 use super::tracking::Tracker;
 use crate::env::{Clock, Tick};
+use crate::executor::lock;
 
 /// Text of the refusal when there are too many clients.
 pub const TOO_MANY: &str = "ERR max number of clients reached";
@@ -112,7 +113,7 @@ impl Drop for Place {
 
 impl Registry {
     fn clients(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Client>>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.clients)
     }
 
     /// Lets a connection in, unless there are `maxclients` already: then answer [`TOO_MANY`] and close.
@@ -193,7 +194,7 @@ impl Registry {
 
     /// Stops commands until a moment. A longer or wider pause that runs already is kept.
     pub fn pause(&self, until: Tick, mode: PauseMode, now: Tick) {
-        let mut pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pause = lock(&self.pause);
         *pause = Some(match pause.take_if(|(end, _)| *end > now) {
             Some((end, PauseMode::All)) => (end.max(until), PauseMode::All),
             Some((end, PauseMode::Write)) => (end.max(until), mode),
@@ -204,7 +205,7 @@ impl Registry {
 
     /// Ends a pause.
     pub fn unpause(&self) {
-        *self.pause.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.pause) = None;
         self.has_pause.store(false, Relaxed);
         self.unpaused.notify_waiters();
     }
@@ -236,7 +237,7 @@ impl Registry {
 
     /// The pause that holds now, and its end.
     pub fn paused(&self, now: Tick) -> Option<(Tick, PauseMode)> {
-        let mut pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pause = lock(&self.pause);
         if pause.take_if(|(end, _)| *end <= now).is_some() {
             self.has_pause.store(false, Relaxed);
         }

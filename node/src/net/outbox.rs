@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
 use crate::env::Tick;
+use crate::executor::lock;
 
 /// What a message costs beside its bytes: its place in the queue and its share of an allocation.
 const FRAME_COST: usize = 64;
@@ -100,7 +101,7 @@ impl Queue {
 
 impl Outbox {
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 
     fn publish(&self, queue: &Queue) {

@@ -5,9 +5,11 @@
 //! Not here: why it is woken (`client`).
 
 use std::future::poll_fn;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
+
+use crate::executor::lock;
 
 /// A signal that is given by anybody and taken by one task, in whatever places it waits.
 #[derive(Default)]
@@ -21,7 +23,7 @@ impl Wake {
     /// Gives it: the task takes it now, or when it waits next.
     pub fn give(&self) {
         self.is_given.store(true, Ordering::Release);
-        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let task = lock(&self.task).clone();
         if let Some(task) = task {
             task.wake();
         }
@@ -49,7 +51,7 @@ impl Wake {
     }
 
     fn know(&self, context: &Context<'_>) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut task = lock(&self.task);
         if !task.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
             *task = Some(context.waker().clone());
         }

@@ -4,14 +4,15 @@
 //! halves.
 //! Not here: what becomes of a partition (`replication::transition`).
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Release;
-use std::sync::{Arc, PoisonError};
 
 use korum_protocol::id::Epoch;
 use korum_protocol::map::{PartitionId, View};
 
 use super::Node;
 use crate::dispatch::{databases, rights, settings, track};
+use crate::executor::lock;
 use crate::net::forward;
 use crate::replication::session;
 use crate::replication::transition::{Me, transition};
@@ -95,7 +96,7 @@ impl Node {
 
     /// A link and a forward connection to every run of a peer that is up. They end by themselves.
     fn keep_peers(self: &Arc<Self>, view: &View) {
-        let mut keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keepers = lock(&self.keepers);
         keepers.retain(|node, incarnation| {
             view.map
                 .nodes

@@ -7,7 +7,7 @@
 //! A link has one question at a time, and asks when all earlier large messages are applied: the replica judges by what it has.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::follow::SIGN_OF_LIFE;
 use super::link::{Lane, Link, Place};
 use super::message::Malformed;
+use crate::executor::lock;
 use crate::node::Node;
 use crate::store::limit::Booking;
 
@@ -162,7 +163,7 @@ impl Asker {
     }
 
     fn talk(&self) -> MutexGuard<'_, Talk> {
-        self.talk.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.talk)
     }
 }
 

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::oneshot;
+
+use crate::executor::lock;
 
 /// The position that a waiter wants, and a number that no other one has.
 type Ticket = (u64, u64);
@@ -68,7 +70,7 @@ impl Watermark {
     }
 
     fn waiters(&self) -> MutexGuard<'_, BTreeMap<Ticket, oneshot::Sender<()>>> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiters)
     }
 }
 

@@ -14,11 +14,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 
-use crate::executor::blocking;
+use crate::executor::{blocking, lock};
 use crate::node::Node;
 use crate::store::Store;
 use copies::{Author, Reading, SaveError, Volume};
@@ -72,7 +72,7 @@ pub async fn leave_early(node: &Arc<Node>) -> Result<(), SaveError> {
 }
 
 fn save_once(node: &Node, prepare: impl FnOnce(), undo: impl FnOnce()) -> Result<(), SaveError> {
-    let mut left = node.left.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut left = lock(&node.left.0);
     let (run, begin) = (node.local_peer().incarnation(), node.clock().now());
     let version = (run, node.view().map.membership_epoch);
     if *left == Some(version) {

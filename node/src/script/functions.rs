@@ -14,7 +14,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use korum_protocol::id::{Epoch, Incarnation};
@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use super::cache::{Digest, digest};
 use super::library::{Function, Libraries, Library};
 use crate::env::Tick;
+use crate::executor::lock;
 
 /// How long a copy of the libraries is valid: longer than a failover, so that functions run on while the keeper is
 /// replaced; a change waits as long for a node that is up and does not answer.
@@ -114,7 +115,7 @@ struct State {
 
 impl Functions {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// May this run of the node run functions at this moment? If not, or not for long any more, the keeper is asked.

@@ -6,13 +6,14 @@
 //!
 //! Errands are done in their order, before the lock is given back: nobody finds the partition as it was without them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use korum_protocol::map::PartitionId;
 use tokio::sync::OwnedMutexGuard;
 
 use super::partition::{Measures, Partition};
 use super::partitions::{Held, Store};
+use crate::executor::lock;
 
 /// The right to hold a partition for long; dropping it lets the next one in.
 pub struct Turn {
@@ -39,7 +40,7 @@ type Errand = Box<dyn FnOnce(&mut Partition) + Send>;
 
 impl Line {
     fn notice(&self) -> MutexGuard<'_, Option<Notice>> {
-        self.notice.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.notice)
     }
 }
 

@@ -7,7 +7,7 @@
 use std::mem::offset_of;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::sync::{Mutex, MutexGuard, OnceLock, TryLockError};
 
 use korum_protocol::map::PartitionId;
 
@@ -17,6 +17,7 @@ use super::line::Line;
 use super::near;
 use super::partition::{Partition, Role};
 use super::position::HashPosition;
+use crate::executor::lock;
 use crate::replication::history::History;
 
 /// A partition and its lock, from the beginning of a cache's line on.
@@ -176,7 +177,7 @@ impl Store {
     /// Takes a partition's lock, for a bounded time. `id` is below `len`.
     #[inline]
     pub fn lock(&self, id: PartitionId) -> Held<'_> {
-        self.held(self.partitions[usize::from(id)].0.lock().unwrap_or_else(PoisonError::into_inner))
+        self.held(lock(&self.partitions[usize::from(id)].0))
     }
 
     /// The same, if nobody has it: for what can be done later, when a slow command has it.

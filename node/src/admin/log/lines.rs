@@ -8,6 +8,8 @@ use std::mem;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use crate::executor::lock;
+
 /// With so much waiting, bytes, what comes is lost.
 const WAITING_MAX: usize = 1 << 20;
 
@@ -101,7 +103,7 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -10,7 +10,7 @@ mod password;
 mod table;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use super::status::client_address;
 use super::{explain, health, metrics, snapshot, status};
 use crate::dispatch::{Caller, Port, others};
 use crate::env::Tick;
-use crate::executor::blocking;
+use crate::executor::{blocking, lock};
 use crate::node::Node;
 
 /// How long an answer that took work serves others who ask the same.
@@ -77,12 +77,12 @@ pub struct Kept(Mutex<HashMap<&'static str, (Tick, Answer)>>);
 
 impl Kept {
     fn get(&self, path: &str, now: Tick) -> Option<Answer> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = lock(&self.0);
         kept.get(path).filter(|(at, _)| now.since(*at) < FRESH).map(|(_, answer)| answer.clone())
     }
 
     fn put(&self, path: &'static str, now: Tick, answer: &Answer) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(path, (now, answer.clone()));
+        lock(&self.0).insert(path, (now, answer.clone()));
     }
 }
 

@@ -4,12 +4,13 @@
 //! the next number of that booth; so who knows of a later number may forget an earlier one (`tend`).
 //! Not here: what is remembered under those names (`store::served`).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use korum_protocol::id::NodeId;
 use rand::Rng;
 
 use crate::env::random::random;
+use crate::executor::lock;
 use crate::store::served::Token;
 
 /// The booths of a node.
@@ -43,7 +44,7 @@ impl Booths {
     }
 
     fn free(&self) -> MutexGuard<'_, Free> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

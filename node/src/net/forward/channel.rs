@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use ahash::HashMap;
 use korum_protocol::rope::Rope;
@@ -17,6 +17,7 @@ use super::{
     Answer, Answers, CANCEL, FRAME_BYTES, ForwardError, GLANCE, Outcome, REQUEST_HEADER_BYTES, TOLD,
 };
 use crate::dispatch::track;
+use crate::executor::lock;
 use crate::net::peer::FrameReader;
 
 /// Unsent bytes at which a peer's connection takes no more: the batch waits and tries again.
@@ -153,7 +154,7 @@ impl Channel {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// The next frame for the writer, which has `large_bytes` under way.

@@ -6,9 +6,11 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use korum_protocol::id::NodeId;
+
+use crate::executor::lock;
 
 /// The latest connection of each peer, of those that have one purpose.
 #[derive(Default)]
@@ -24,14 +26,14 @@ impl Latest {
     /// A connection of `peer` was accepted: the earlier one is over.
     pub fn begin(&self, peer: NodeId) -> Tenure {
         let tenure = Tenure::default();
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = lock(&self.0);
         latest.insert(peer, tenure.clone()).iter().for_each(Tenure::end);
         tenure
     }
 
     /// All that there are now are over.
     pub fn end(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).values().for_each(Tenure::end);
+        lock(&self.0).values().for_each(Tenure::end);
     }
 }
 

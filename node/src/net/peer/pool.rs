@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use korum_protocol::id::NodeId;
@@ -24,6 +24,7 @@ use super::dial::{DialError, Patience, dial};
 use super::rpc::{OnEvent, PEERS_MAX, PeerEvent, RpcError, Trouble};
 use super::{LocalPeer, PeerConnection};
 use crate::env::{Clock, random};
+use crate::executor::lock;
 
 /// Free connections kept per peer and purpose: Raft sends appends, votes and a snapshot side by side. And as many whose
 /// reply is late.
@@ -203,7 +204,7 @@ impl Pool {
     }
 
     fn slots(&self) -> MutexGuard<'_, HashMap<(NodeId, Purpose), Slot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.slots)
     }
 
     /// The slot of that place, unless it is gone or the peer is reached elsewhere by now.

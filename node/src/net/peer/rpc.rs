@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use super::pool::{Place, Pool};
 use super::{DialError, LocalPeer, PeerConnection, PeerError, PeerIdentity, dial};
 use crate::env::Clock;
+use crate::executor::lock;
 use korum_raft::{RaftTransport, TransportError};
 
 /// Peers remembered at most (addresses, back-off); more nodes than any cluster has.
@@ -111,7 +112,7 @@ impl PeerRpc {
 
     /// From now on a node is reached there, whatever Raft's membership says.
     pub fn learn(&self, node: NodeId, address: &str) {
-        let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut book = lock(&self.book);
         if address.is_empty() || book.get(&node).is_some_and(|known| known == address) {
             return;
         }
@@ -123,18 +124,18 @@ impl PeerRpc {
     /// Where a node was last said to be reached.
     #[must_use]
     pub fn address_of(&self, node: NodeId) -> Option<String> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        lock(&self.book).get(&node).cloned()
     }
 
     /// Every node of which an address is known, also those that joined after this node's map.
     #[must_use]
     pub fn known(&self) -> Vec<NodeId> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
+        lock(&self.book).keys().copied().collect()
     }
 
     /// A node is no longer in the map.
     pub fn forget(&self, node: NodeId) {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        lock(&self.book).remove(&node);
         self.pool.forget(node);
     }
 

@@ -5,8 +5,9 @@
 //! Not here: how long each may take (`handshake`).
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::executor::lock;
 use crate::net::clients::Client;
 
 /// Most at a time. Each holds some kilobytes, and a worker finishes thousands in a second.
@@ -24,7 +25,7 @@ pub struct Member<'a> {
 
 impl Crowd {
     fn clients(&self) -> MutexGuard<'_, VecDeque<Arc<Client>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// A client begins.

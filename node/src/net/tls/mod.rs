@@ -18,7 +18,7 @@ mod tests;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -30,7 +30,7 @@ use tokio_rustls::rustls::{self, ClientConfig, ServerConfig, client::Resumption,
 
 use crate::config::{AuthClients, CertificateUser, TlsSettings};
 use crate::env::{Clock, Tick};
-use crate::executor::blocking;
+use crate::executor::{blocking, lock};
 use crowd::Crowd;
 use files::Stamp;
 pub use handshake::{Certified, NO_TLS, NODES_ONLY, Refused};
@@ -139,7 +139,7 @@ impl Tls {
     /// # Errors
     /// When that does not work: then all stays as it was.
     pub fn set(&self, settings: &TlsSettings) -> Result<(), TlsError> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = lock(&self.changing);
         self.present.store(Arc::new(Present::read(Wanted::of(settings), &self.clock)?));
         Ok(())
     }
@@ -157,7 +157,7 @@ impl Tls {
 
     /// Looks at the files, which were as `last` a moment ago; gives how they are now.
     fn look(&self, last: [Stamp; 3]) -> [Stamp; 3] {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = lock(&self.changing);
         let present = self.present.load_full();
         let now = present.wanted.stamps();
         // What still changes is not taken, and what was refused is not tried again until it changes.

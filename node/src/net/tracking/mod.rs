@@ -21,7 +21,7 @@ use korum_protocol::resp::ProtocolVersion;
 use super::clients::{Client, Flag};
 use super::outbox::{Frame, Limits};
 use crate::env::Tick;
-use crate::executor::drop_aside;
+use crate::executor::{drop_aside, lock};
 use table::{Bounds, Ids, Table};
 
 /// Where the messages of a client that speaks RESP2 go: to another client that listens there.
@@ -74,11 +74,11 @@ pub struct Tracker {
 
 impl Tracker {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn confirmed(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
-        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.confirmed)
     }
 
     fn want(&self) {

@@ -13,8 +13,8 @@ const CLASSES: usize = 256;
 /// Extents of the own class that are looked at: of the others in there, some are too short.
 const LOOKS: usize = 8;
 /// A shorter fresh extent becomes a part of what is freed beside it, units. Left between used ones it would never be long
-/// enough for anything, while the pages that it shares with them stay resident. With 16 more is lost, and with 64
-/// fresh pages are taken for used ones too often.
+/// enough for anything, while the pages that it shares with them stay resident. The longer it may be, the more
+/// often fresh pages are taken for used ones.
 const FRESH_MIN: u32 = 32;
 
 /// What is known of a unit at which a free extent begins or ends.

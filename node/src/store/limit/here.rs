@@ -11,7 +11,7 @@
 //! are would lose all of its keys. What a write pays goes by that share too (`shares`).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use super::evictor::Evictor;
 use super::{Excess, OUT_OF_MEMORY, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
+use crate::executor::lock;
 use crate::node::Node;
 use crate::store::evict::Policy;
 
@@ -254,7 +255,7 @@ impl Here {
     }
 
     fn lock(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.work)
     }
 }
 

@@ -10,7 +10,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 
 use arc_swap::ArcSwap;
 use korum_protocol::id::NodeId;
@@ -20,6 +20,7 @@ use super::evictor::Evictor;
 use super::here::is_too_little;
 use super::{OUT_OF_MEMORY_THERE, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
+use crate::executor::lock;
 use crate::node::Node;
 use crate::replication::answer::{Acknowledged, Degree, Shortage};
 use crate::replication::link::Link;
@@ -101,15 +102,14 @@ impl Peers {
     /// Makes room on all that have too little, for a bounded time.
     pub(super) fn make_room(&self, node: &Node, policy: Policy) -> Pace {
         let step = |peer: &Arc<Peer>| {
-            let freed =
-                peer.evict(node, policy, &mut peer.work.lock().unwrap_or_else(PoisonError::into_inner));
+            let freed = peer.evict(node, policy, &mut lock(&peer.work));
             if freed > 0 && peer.is_pressing() { Pace::Go } else { Pace::Wait }
         };
         self.short.load_full().iter().map(step).max().unwrap_or(Pace::Done)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, Arc<Peer>>> {
-        self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.by_node)
     }
 
     fn count(&self, by_node: &HashMap<NodeId, Arc<Peer>>) {

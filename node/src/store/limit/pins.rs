@@ -4,10 +4,12 @@
 //! Not here: that room (`scratch`), passing them over (`evict`).
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
 use korum_protocol::map::PartitionId;
+
+use crate::executor::lock;
 
 /// Keys of one partition, as they are stored. They stay until this is dropped.
 pub struct Pin {
@@ -44,7 +46,7 @@ impl Pins {
     }
 
     fn living(&self) -> MutexGuard<'_, Vec<Weak<Pin>>> {
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.all);
         all.retain(|pin| pin.strong_count() > 0);
         all
     }
