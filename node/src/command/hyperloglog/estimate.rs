@@ -3,7 +3,7 @@
 //! For: Redis' hash (MurmurHash64A with its seed), and the estimator that needs no tables (O. Ertl, "New cardinality
 //! estimation algorithms for HyperLogLog sketches", arXiv:1702.01284).
 
-use super::sketch::{REGISTERS, Run};
+use super::sketch::{Histogram, REGISTERS};
 
 const SEED: u64 = 0xadc8_3b19;
 const INDEX_BITS: u32 = 14;
@@ -44,11 +44,7 @@ pub fn register(element: &[u8]) -> (usize, u8) {
 
 /// About how many different elements the registers have seen.
 #[must_use]
-pub fn count(runs: &[Run]) -> u64 {
-    let mut histogram = [0_u32; 64];
-    for run in runs {
-        histogram[usize::from(run.value & 0x3f)] += run.length as u32;
-    }
+pub fn count(histogram: &Histogram) -> u64 {
     let all = REGISTERS as f64;
     let mut sum = all * tau((all - f64::from(histogram[VALUE_BITS + 1])) / all);
     for number in histogram[1..=VALUE_BITS].iter().rev() {
@@ -96,7 +92,7 @@ mod tests {
 
     #[test]
     fn no_registers_are_none_and_full_ones_are_many() {
-        let run = |value| [Run { value, length: REGISTERS, bytes: 0 }];
+        let run = |value| std::array::from_fn(|at| if at == value { REGISTERS as u32 } else { 0 });
         assert_eq!(count(&run(0)), 0);
         assert!(count(&run(1)) > 10_000);
         assert!(count(&run(51)) > 1 << 60);

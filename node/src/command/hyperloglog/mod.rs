@@ -9,7 +9,7 @@ use super::args::is;
 use super::{Call, Stop, WRONG_TYPE};
 use crate::store::keyspace::{Place, seconds};
 use crate::store::{Classes, StringRef, StringValue, Value, ValueRef};
-use sketch::{Corrupted, Run};
+use sketch::{Corrupted, Registers, Run};
 
 pub use sketch::SPARSE_BYTES_MAX;
 
@@ -134,8 +134,9 @@ fn add_to_dense(call: &mut Call<'_>, place: Place<'_>, element: &[u8]) -> Result
 pub fn pfcount(call: &mut Call<'_>) {
     call.answer(|call| {
         if call.args.len() > 2 {
-            let (runs, _) = merged(call)?;
-            call.reply.integer(estimate::count(&runs) as i64);
+            let mut registers = Registers::ZERO;
+            merge(call, &mut registers)?;
+            call.reply.integer(estimate::count(&registers.histogram()) as i64);
             return Ok(());
         }
         let place = call.place(1);
@@ -149,7 +150,7 @@ pub fn pfcount(call: &mut Call<'_>) {
         let count = match sketch::kept_count(bytes) {
             Some(count) => count,
             None => {
-                let count = estimate::count(&sketch::all_runs(bytes)?);
+                let count = estimate::count(&sketch::histogram(bytes)?);
                 if !call.effects.is_read_only() {
                     overwrite(call, place, sketch::COUNT_AT, &count.to_le_bytes());
                 }
@@ -161,42 +162,37 @@ pub fn pfcount(call: &mut Call<'_>) {
     });
 }
 
-/// The highest of each register in the sketches of all arguments, and whether one of them is dense.
-fn merged(call: &mut Call<'_>) -> Result<(Vec<Run>, bool), Stop> {
-    let mut highest = vec![Run { value: 0, length: 1, bytes: 0 }; sketch::REGISTERS];
+/// Has the registers absorb the sketches of all arguments; whether one of them is dense.
+fn merge(call: &mut Call<'_>, registers: &mut Registers) -> Result<bool, Stop> {
     let mut is_dense = false;
     for index in 1..call.args.len() {
         let Some((bytes, _)) = read(call, call.place(index))? else { continue };
         is_dense |= sketch::is_dense(bytes);
-        let mut at = 0;
-        for run in sketch::all_runs(bytes)? {
-            for register in &mut highest[at..at + run.length] {
-                register.value = register.value.max(run.value);
-            }
-            at += run.length;
-        }
+        registers.absorb(bytes)?;
     }
-    Ok((highest, is_dense))
+    Ok(is_dense)
 }
 
 /// `PFMERGE destination [source …]`
 pub fn pfmerge(call: &mut Call<'_>) {
     call.answer(|call| {
-        let (registers, is_dense) = merged(call)?;
+        let mut registers = Registers::ZERO;
+        let is_dense = merge(call, &mut registers)?;
         let place = call.place(1);
         let (mut target, deadline) = match read(call, place)? {
-            Some((bytes, deadline)) => (bytes.to_vec(), deadline),
-            None => (sketch::empty(), None),
+            Some((bytes, deadline)) => (Cow::Borrowed(bytes), deadline),
+            None => (sketch::empty().into(), None),
         };
         if is_dense {
-            sketch::make_dense(&mut target)?;
+            target = registers.to_dense(&target).into();
+        } else {
+            for (index, value) in registers.raised() {
+                sketch::raise(&mut target, index, value)?;
+            }
         }
+        let mut target = target.into_owned();
         sketch::forget_count(&mut target);
-        let mut target = Cow::from(target);
-        for (index, register) in registers.iter().enumerate().filter(|(_, register)| register.value > 0) {
-            sketch::raise(&mut target, index, register.value)?;
-        }
-        put(call, place, target.into_owned(), deadline);
+        put(call, place, target, deadline);
         call.notify(Classes::STRING, "pfadd", place);
         call.reply.ok();
         Ok(())

@@ -37,6 +37,11 @@ const SPARSE_VALUE_RUN_MAX: usize = 4;
 const SPARSE_ZERO_RUN_MAX: usize = 64;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
+/// Values that a register can have.
+const VALUES: usize = 1 << 6;
+
+/// Numbers of registers, by their value.
+pub type Histogram = [u32; VALUES];
 
 /// The registers of a sketch are not what they should be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,16 +62,17 @@ pub struct Run {
 type Runs = SmallVec<[u8; 8]>;
 
 impl Run {
+    #[inline]
     fn take(bytes: &[u8]) -> Option<Self> {
         let first = *bytes.first()?;
-        Some(match first >> 6 {
-            0 => Self { value: 0, length: usize::from(first & 0x3f) + 1, bytes: 1 },
-            1 => {
-                let length = (usize::from(first & 0x3f) << 8 | usize::from(*bytes.get(1)?)) + 1;
-                Self { value: 0, length, bytes: 2 }
-            }
-            _ => Self { value: (first >> 2 & 0x1f) + 1, length: usize::from(first & 3) + 1, bytes: 1 },
-        })
+        if first >> 6 == 1 {
+            let length = (usize::from(first & 0x3f) << 8 | usize::from(*bytes.get(1)?)) + 1;
+            return Some(Self { value: 0, length, bytes: 2 });
+        }
+        // Without a branch between zeros and a value, which nobody could guess.
+        let is_value = first >> 7;
+        let length = usize::from(first & (0x3f >> (4 * is_value))) + 1;
+        Some(Self { value: is_value * ((first >> 2 & 0x1f) + 1), length, bytes: 1 })
     }
 
     fn put(out: &mut impl Extend<u8>, value: u8, length: usize) {
@@ -176,16 +182,96 @@ pub fn written_runs(sketch: &[u8]) -> Vec<Run> {
     .collect()
 }
 
-/// All runs of a sketch, sparse or not.
+/// All registers, a byte each: the form in which sketches are merged.
+pub struct Registers([u8; REGISTERS]);
+
+impl Registers {
+    /// Those of an empty sketch.
+    pub const ZERO: Self = Self([0; REGISTERS]);
+
+    /// Each becomes at least what it is in a sketch.
+    ///
+    /// # Errors
+    /// When a sparse one does not have as many registers as it should.
+    pub fn absorb(&mut self, sketch: &[u8]) -> Result<(), Corrupted> {
+        if is_dense(sketch) {
+            let packed = sketch[HEADER_BYTES..].as_chunks().0;
+            for (own, packed) in self.0.as_chunks_mut::<8>().0.iter_mut().zip(packed) {
+                let other = unpacked(packed);
+                *own = std::array::from_fn(|at| own[at].max(other[at]));
+            }
+            return Ok(());
+        }
+        let mut first = 0;
+        for run in runs(sketch) {
+            let Run { value, length, .. } = run?;
+            if value > 0 {
+                self.0[first..first + length].iter_mut().for_each(|own| *own = value.max(*own));
+            }
+            first += length;
+        }
+        Ok(())
+    }
+
+    /// Index and value of those that are not zero.
+    pub fn raised(&self) -> impl Iterator<Item = (usize, u8)> {
+        self.0.iter().copied().enumerate().filter(|(_, value)| *value > 0)
+    }
+
+    /// How many have each value.
+    #[must_use]
+    pub fn histogram(&self) -> Histogram {
+        tally(self.0.as_chunks().0.iter().copied())
+    }
+
+    /// A dense sketch of them, whose header is otherwise that of `sketch`.
+    #[must_use]
+    pub fn to_dense(&self, sketch: &[u8]) -> Vec<u8> {
+        let mut dense = vec![0; DENSE_BYTES];
+        dense[..HEADER_BYTES].copy_from_slice(&sketch[..HEADER_BYTES]);
+        dense[4] = DENSE;
+        for (packed, &[a, b, c, d]) in
+            dense[HEADER_BYTES..].as_chunks_mut().0.iter_mut().zip(self.0.as_chunks().0)
+        {
+            *packed = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+        }
+        dense
+    }
+}
+
+/// The eight registers in six bytes of a dense sketch: halves are moved apart, then quarters, then eighths.
+#[inline]
+fn unpacked(packed: &[u8; 6]) -> [u8; 8] {
+    let mut bytes = [0; 8];
+    bytes[..6].copy_from_slice(packed);
+    let steps = [(24, 0xff_ffff), (12, 0x0fff_0000_0fff), (6, 0x003f_003f_003f_003f)];
+    let part = |word: u64, (bits, low): (u32, u64)| (word & low) | ((word & (low << bits)) << (bits / 3));
+    steps.into_iter().fold(u64::from_le_bytes(bytes), part).to_le_bytes()
+}
+
+/// Neighbours are counted apart: most are alike, and each would wait for the sum of the one before it.
+fn tally(registers: impl Iterator<Item = [u8; 8]>) -> Histogram {
+    let mut apart = [[0; VALUES]; 8];
+    for values in registers {
+        apart.iter_mut().zip(values).for_each(|(counts, value)| counts[usize::from(value) % VALUES] += 1);
+    }
+    std::array::from_fn(|value| apart.iter().map(|counts| counts[value]).sum())
+}
+
+/// How many registers of a sketch have each value.
 ///
 /// # Errors
 /// When a sparse one does not have as many registers as it should.
-pub fn all_runs(sketch: &[u8]) -> Result<Vec<Run>, Corrupted> {
+pub fn histogram(sketch: &[u8]) -> Result<Histogram, Corrupted> {
     if is_dense(sketch) {
-        let run = |index| Run { value: dense_register(sketch, index), length: 1, bytes: 0 };
-        return Ok((0..REGISTERS).map(run).collect());
+        return Ok(tally(sketch[HEADER_BYTES..].as_chunks().0.iter().map(unpacked)));
     }
-    runs(sketch).collect()
+    let mut counts = [0; VALUES];
+    for run in runs(sketch) {
+        let Run { value, length, .. } = run?;
+        counts[usize::from(value)] += length as u32;
+    }
+    Ok(counts)
 }
 
 /// Makes a sketch dense.
@@ -196,18 +282,9 @@ pub fn make_dense(sketch: &mut Vec<u8>) -> Result<(), Corrupted> {
     if is_dense(sketch) {
         return Ok(());
     }
-    let runs = all_runs(sketch)?;
-    let mut dense = vec![0; DENSE_BYTES];
-    dense[..HEADER_BYTES].copy_from_slice(&sketch[..HEADER_BYTES]);
-    dense[4] = DENSE;
-    let mut index = 0;
-    for run in runs {
-        for register in index..index + run.length {
-            set_dense(&mut dense, register, run.value);
-        }
-        index += run.length;
-    }
-    *sketch = dense;
+    let mut registers = Registers::ZERO;
+    registers.absorb(sketch)?;
+    *sketch = registers.to_dense(sketch);
     Ok(())
 }
 

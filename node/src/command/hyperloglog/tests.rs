@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{estimate, sketch};
+use super::sketch;
 use crate::command::testing::Bench;
 use proptest::prelude::*;
 
@@ -68,16 +68,36 @@ proptest! {
                 sketch::raise(&mut dense, index, value).unwrap()
             );
         }
-        let counts = [&sparse, &dense].map(|sketch| estimate::count(&sketch::all_runs(sketch).unwrap()));
+        let counts = [&sparse, &dense].map(|sketch| sketch::histogram(sketch).unwrap());
         prop_assert_eq!(counts[0], counts[1]);
         sketch::make_dense(sparse.to_mut()).unwrap();
         prop_assert_eq!(sparse, dense);
     }
 
     #[test]
+    fn merged_registers_are_the_highest_of_each(
+        parts in proptest::collection::vec(proptest::collection::vec((0..100usize, 1..64u8), 0..12), 1..6),
+    ) {
+        let (mut merged, mut whole) = (sketch::Registers::ZERO, Cow::from(sketch::empty()));
+        sketch::make_dense(whole.to_mut()).unwrap();
+        for raises in parts {
+            let mut part = Cow::from(sketch::empty());
+            for (index, value) in raises {
+                let near_an_end = index.wrapping_sub(50) % sketch::REGISTERS;
+                for sketch in [&mut part, &mut whole] {
+                    sketch::raise(sketch, near_an_end, value).unwrap();
+                }
+            }
+            merged.absorb(&part).unwrap();
+        }
+        prop_assert!(merged.to_dense(&whole) == *whole);
+        prop_assert_eq!(merged.histogram(), sketch::histogram(&whole).unwrap());
+    }
+
+    #[test]
     fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..60), index in 0..16384usize, value in 1..60u8) {
         let mut sketch = Cow::from([b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0", &bytes[..]].concat());
-        let _ = sketch::all_runs(&sketch);
+        let _ = sketch::histogram(&sketch);
         let _ = sketch::raise(&mut sketch, index, value);
         let _ = sketch::make_dense(sketch.to_mut());
     }
