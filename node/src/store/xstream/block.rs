@@ -14,6 +14,8 @@
 
 use std::ops::RangeInclusive;
 
+use smallvec::SmallVec;
+
 use super::content::Content;
 use super::fields::{
     Entry, Fields, number_bytes, put_number, put_string, string_bytes, take_number, take_string,
@@ -131,14 +133,23 @@ impl Block {
     /// The entries, in order; `first` is the id of the block.
     pub(super) fn entries(&self, first: StreamId) -> impl Iterator<Item = Entry<'_>> + Clone + use<'_> {
         let (pairs, names, mut rest) = self.parts();
-        std::iter::from_fn(move || {
-            let mut entry = take_string(&mut rest)?;
-            let ms = first.ms.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
-            let seq = first.seq.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
-            let own = take_number(&mut entry)? as usize;
-            let (pairs, names) = if own == 0 { (pairs, Some(names)) } else { (own, None) };
-            Some(Entry { id: StreamId { ms, seq }, pairs, names, content: entry })
-        })
+        std::iter::from_fn(move || take_entry(&mut rest, first, pairs, names))
+    }
+
+    /// The same, the last one first.
+    pub(super) fn entries_back(&self, first: StreamId) -> impl Iterator<Item = Entry<'_>> + Clone + use<'_> {
+        let (pairs, names, all) = self.parts();
+        let mut rest = all;
+        let starts: SmallVec<[u32; BLOCK_ENTRIES_MAX.next_power_of_two() as usize]> =
+            std::iter::from_fn(|| {
+                let start = all.len() - rest.len();
+                take_string(&mut rest).map(|_| start as u32)
+            })
+            .collect();
+        starts
+            .into_iter()
+            .rev()
+            .filter_map(move |start| take_entry(&mut &all[start as usize..], first, pairs, names))
     }
 
     /// The id of the last entry that is there; `first` is that of the block.
@@ -236,6 +247,17 @@ impl Block {
         let is_whole = pairs > 0 && len <= used && top <= last;
         is_whole.then(|| (Self { bytes: keep(input), last, len, used, listpack_bytes }, least..=top))
     }
+}
+
+/// Takes an entry from the front of those of a block, which has this id and so many names.
+#[inline]
+fn take_entry<'a>(rest: &mut &'a [u8], first: StreamId, pairs: usize, names: &'a [u8]) -> Option<Entry<'a>> {
+    let mut entry = take_string(rest)?;
+    let ms = first.ms.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
+    let seq = first.seq.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
+    let own = take_number(&mut entry)? as usize;
+    let (pairs, names) = if own == 0 { (pairs, Some(names)) } else { (own, None) };
+    Some(Entry { id: StreamId { ms, seq }, pairs, names, content: entry })
 }
 
 fn zigzag(number: i64) -> u64 {

@@ -29,7 +29,12 @@ pub(super) fn string_bytes(string: &[u8]) -> usize {
 }
 
 /// Takes a number from the front.
+#[inline]
 pub(super) fn take_number(input: &mut &[u8]) -> Option<u64> {
+    if let [short @ 0..0x80, rest @ ..] = *input {
+        *input = rest;
+        return Some((*short).into());
+    }
     let mut number = 0u64;
     for shift in (0..64).step_by(7) {
         let (&byte, rest) = input.split_first()?;
@@ -53,6 +58,7 @@ pub(super) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
 }
 
 /// Takes a string from the front.
+#[inline]
 pub(super) fn take_string<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_number(input)?).ok()?;
     let (string, rest) = input.split_at_checked(length)?;

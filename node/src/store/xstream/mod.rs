@@ -156,7 +156,7 @@ impl Stream {
     ) -> impl Iterator<Item = Entry<'_>> + Clone + use<'_> {
         self.blocks_of(start, end)
             .rev()
-            .flat_map(|(first, block)| block.entries(*first).collect::<Vec<_>>().into_iter().rev())
+            .flat_map(|(first, block)| block.entries_back(*first))
             .skip_while(move |entry| entry.id > end)
             .take_while(move |entry| entry.id >= start)
     }
