@@ -230,8 +230,8 @@ pub fn stats(known: &Known, scripts: &Scripts, now: Tick, reply: &mut ReplyWrite
             reply.bulk(b"name");
             reply.bulk(&running.name);
             reply.bulk(b"command");
-            reply.array(running.command.len());
-            running.command.iter().for_each(|word| reply.bulk(word));
+            reply.array(running.command().count());
+            running.command().for_each(|word| reply.bulk(word));
             reply.bulk(b"duration_ms");
             reply.integer(i64::try_from(now.since(running.since).as_millis()).unwrap_or(i64::MAX));
         }

@@ -4,7 +4,7 @@
 //! Not here: compiled scripts, which each thread keeps for itself (`vm`), other nodes (`dispatch::scripts`), which
 //! functions there are (`functions`).
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
@@ -14,6 +14,7 @@ use ahash::RandomState;
 use bytes::Bytes;
 use korum_protocol::resp::Args;
 use sha1::{Digest as _, Sha1};
+use smallvec::SmallVec;
 
 use super::functions::Functions;
 use super::reputation::Reputation;
@@ -49,7 +50,7 @@ const USED_MAX: usize = 256;
 
 /// Arguments of a running function that are shown, and bytes of each.
 const SHOWN_ARGUMENTS: usize = 32;
-const SHOWN_BYTES: usize = 128;
+const SHOWN_BYTES: u8 = 128;
 
 /// The SHA-1 of a script's source.
 pub type Digest = [u8; 20];
@@ -115,8 +116,8 @@ struct OfThread {
     running: [AtomicU64; 2],
     /// When what runs on the worker began, 0 if nothing does.
     begun: AtomicU64,
-    /// The functions that run now, by number.
-    shown: Mutex<BTreeMap<u64, RunningFunction>>,
+    /// The functions that run now, each with its number, the oldest first.
+    shown: Mutex<Vec<(u64, RunningFunction)>>,
     next: AtomicU64,
 }
 
@@ -135,11 +136,32 @@ pub enum Kind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunningFunction {
     /// Its name.
-    pub name: Bytes,
-    /// The command that called it, as far as it is shown.
-    pub command: Vec<Bytes>,
+    pub name: SmallVec<[u8; 32]>,
+    /// Of its command, each behind a byte with its length.
+    words: SmallVec<[u8; 256]>,
     /// Since when.
     pub since: Tick,
+}
+
+impl RunningFunction {
+    fn new(name: &[u8], command: &[u8], arguments: Args<'_>, since: Tick) -> Self {
+        let mut words = SmallVec::new();
+        for word in std::iter::once(command).chain(arguments.iter().take(SHOWN_ARGUMENTS)) {
+            let length = word.len().min(SHOWN_BYTES.into());
+            words.push(length as u8);
+            words.extend_from_slice(&word[..length]);
+        }
+        Self { name: SmallVec::from_slice(name), words, since }
+    }
+
+    /// The words of the command that called it, as far as they are shown.
+    pub fn command(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.words[..];
+        std::iter::from_fn(move || {
+            let length = *rest.split_off_first()?;
+            rest.split_off(..usize::from(length))
+        })
+    }
 }
 
 struct Kept {
@@ -291,7 +313,7 @@ impl Scripts {
         &self,
         kind: Kind,
         worker: Option<usize>,
-        function: Option<(&Bytes, &[u8], Args<'_>)>,
+        function: Option<(&[u8], &[u8], Args<'_>)>,
     ) -> Running<'_> {
         let thread = self.of_thread(worker.unwrap_or(0));
         thread.running[kind as usize].fetch_add(1, Release);
@@ -300,11 +322,7 @@ impl Scripts {
         begun.inspect(|begun| begun.store(since.0, Relaxed));
         let number = thread.next.fetch_add(1, Relaxed);
         if let Some((name, command, words)) = function {
-            let shown = |word: &[u8]| Bytes::copy_from_slice(&word[..word.len().min(SHOWN_BYTES)]);
-            let words = words.iter().take(SHOWN_ARGUMENTS);
-            let command = std::iter::once(command).chain(words).map(shown).collect();
-            let function = RunningFunction { name: name.clone(), command, since };
-            lock(&thread.shown).insert(number, function);
+            lock(&thread.shown).push((number, RunningFunction::new(name, command, words, since)));
         }
         Running { thread, kind, number, begun }
     }
@@ -319,7 +337,7 @@ impl Scripts {
     /// The function that runs for the longest time.
     #[must_use]
     pub fn running_function(&self) -> Option<RunningFunction> {
-        let oldest = |thread: &OfThread| lock(&thread.shown).values().next().cloned();
+        let oldest = |thread: &OfThread| lock(&thread.shown).first().map(|(_, function)| function.clone());
         self.threads.iter().filter_map(oldest).min_by_key(|function| function.since)
     }
 }
@@ -337,7 +355,7 @@ impl Drop for Running<'_> {
         self.thread.running[self.kind as usize].fetch_sub(1, Relaxed);
         self.begun.inspect(|begun| begun.store(0, Relaxed));
         if self.kind == Kind::Function {
-            lock(&self.thread.shown).remove(&self.number);
+            lock(&self.thread.shown).retain(|(number, _)| *number != self.number);
         }
     }
 }
@@ -407,11 +425,12 @@ mod tests {
     fn a_function_that_runs_is_shown() {
         let scripts = Scripts::default();
         let name = Bytes::from_static(b"f");
-        let long = [b'x'; 2 * SHOWN_BYTES];
+        let long = [b'x'; 2 * SHOWN_BYTES as usize];
         let ranges = std::iter::once(0..long.len()).collect::<Vec<_>>();
         let running = scripts.begin(Kind::Function, None, Some((&name, b"FCALL", Args::new(&long, &ranges))));
         let shown = scripts.running_function().unwrap();
-        assert_eq!((shown.name, shown.command.len(), shown.command[1].len()), (name, 2, SHOWN_BYTES));
+        assert_eq!(shown.name[..], name);
+        assert!(shown.command().eq([b"FCALL", &long[..SHOWN_BYTES.into()]]));
         drop(running);
         assert_eq!(scripts.running_function(), None);
     }

@@ -12,12 +12,14 @@
 //! Whoever changes them tells all nodes that are up, and answers its client when all have heard of it, or when what an
 //! unreachable one knows cannot be valid any more. So after the answer no node runs what was there before.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ahash::HashMap;
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use korum_protocol::id::{Epoch, Incarnation};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::cache::{Digest, digest};
@@ -55,7 +57,7 @@ pub struct Known {
 
 impl Known {
     fn new(libraries: Libraries) -> Self {
-        let mut by_name = HashMap::new();
+        let mut by_name = HashMap::default();
         for (at, library) in libraries.list.iter().enumerate() {
             for (number, function) in library.functions.iter().enumerate() {
                 by_name.insert(function.name.to_ascii_lowercase(), (at, number));
@@ -72,7 +74,9 @@ impl Known {
     /// The function of this name, in any case, and its library.
     #[must_use]
     pub fn find(&self, name: &[u8]) -> Option<(&Kept, &Function)> {
-        let (library, function) = *self.by_name.get(&name.to_ascii_lowercase())?;
+        let mut name = SmallVec::<[u8; 64]>::from_slice(name);
+        name.make_ascii_lowercase();
+        let (library, function) = *self.by_name.get(&name[..])?;
         let kept = &self.libraries[library];
         Some((kept, &kept.library.functions[function]))
     }
@@ -94,10 +98,15 @@ pub struct Asked {
     pub version: u64,
 }
 
-/// What a node knows of functions. Shared by all threads; the lock is held for a look.
+/// What a node knows of functions. Shared by all threads; who calls one takes no lock.
 #[derive(Default)]
 pub struct Functions {
-    state: Mutex<State>,
+    known: ArcSwap<Known>,
+    /// The question that the copy, or that it is still the same, was the answer to. It changes after the copy, so who
+    /// finds it valid finds none that is older.
+    asked: ArcSwapOption<Asked>,
+    /// Held while both change.
+    changing: Mutex<()>,
     /// How often this node was told that the libraries change.
     told: AtomicU64,
     /// The epoch of the newest map that this node has begun to adopt.
@@ -106,26 +115,17 @@ pub struct Functions {
     pub wanted: Notify,
 }
 
-#[derive(Default)]
-struct State {
-    known: Arc<Known>,
-    /// The question that the copy, or that it is still the same, was the answer to.
-    asked: Option<Asked>,
-}
-
 impl Functions {
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+    fn asked(&self) -> Option<Asked> {
+        self.asked.load().as_deref().copied()
     }
 
     /// May this run of the node run functions at this moment? If not, or not for long any more, the keeper is asked.
     #[must_use]
     pub fn is_valid(&self, now: Tick, run: Option<Incarnation>) -> bool {
-        let state = self.state();
-        let told = self.told.load(SeqCst);
-        let asked = state.asked.filter(|asked| Some(asked.run) == run && asked.told == told);
+        let (asked, told) = (self.asked(), self.told.load(SeqCst));
+        let asked = asked.filter(|asked| Some(asked.run) == run && asked.told == told);
         let age = asked.map(|asked| now.since(asked.at));
-        drop(state);
         if age.is_none_or(|age| age >= RENEWED_AFTER) {
             self.wanted.notify_one();
         }
@@ -134,30 +134,29 @@ impl Functions {
 
     /// The copy, valid or not.
     #[must_use]
-    pub fn latest(&self) -> Arc<Known> {
-        Arc::clone(&self.state().known)
+    pub fn latest(&self) -> Guard<Arc<Known>> {
+        self.known.load()
     }
 
     /// To be called before the keeper is asked.
     #[must_use]
     pub fn ask(&self, now: Tick, run: Incarnation) -> Asked {
         let told = self.told.load(SeqCst);
-        let state = self.state();
-        Asked { at: now, run, told, version: state.asked.map_or(0, |_| state.known.version) }
+        Asked { at: now, run, told, version: self.latest().version }
     }
 
     /// The keeper has answered: with the libraries, or that they are those that were known when it was asked.
     pub fn answer(&self, asked: Asked, libraries: Option<Libraries>) {
-        let mut state = self.state();
-        if state.asked.is_some_and(|newer| newer.at > asked.at) {
+        let _changing = lock(&self.changing);
+        if self.asked().is_some_and(|newer| newer.at > asked.at) {
             return;
         }
         match libraries {
-            Some(libraries) => state.known = Arc::new(Known::new(libraries)),
-            None if state.known.version != asked.version => return,
+            Some(libraries) => self.known.store(Arc::new(Known::new(libraries))),
+            None if self.latest().version != asked.version => return,
             None => {}
         }
-        state.asked = Some(asked);
+        self.asked.store(Some(Arc::new(asked)));
     }
 
     /// They change, or may: nothing that was asked for before is valid any more.
