@@ -121,6 +121,33 @@ const SECTIONS: [(&str, Section); 14] = [
 /// Sections that are left out unless they are named, or all are.
 const LONG: [&str; 2] = ["Commandstats", "Latencystats"];
 
+/// Which of the figures that take long to collect are shown.
+#[derive(Clone, Copy, Debug)]
+pub struct Needs {
+    /// The sums over all partitions of the store.
+    pub measures: bool,
+    /// The partitions of the map, counted.
+    pub counts: bool,
+    /// What each command has done.
+    pub commands: bool,
+}
+
+impl Needs {
+    /// Every figure.
+    pub const ALL: Self = Self { measures: true, counts: true, commands: true };
+
+    /// Those of the sections that are [asked for](is_wanted).
+    #[must_use]
+    pub fn of(names: &[&[u8]]) -> Self {
+        let any = |titles: &[&str]| titles.iter().any(|title| is_wanted(title, names));
+        Self {
+            measures: any(&["Memory", "Replication", "Korum"]),
+            counts: any(&["Korum"]),
+            commands: any(&LONG),
+        }
+    }
+}
+
 /// Is a section asked for? Those that are not long are when `names` is empty or is `default`, all of them when it is `all`
 /// or `everything`.
 #[must_use]

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 
-use super::info::InfoSnapshot;
+use super::info::{InfoSnapshot, Needs};
 use super::process;
 use super::stats::Counter;
-use super::status::{self, NodeState};
+use super::status::{self, Counts, NodeState};
 use crate::command::cluster::Link;
 use crate::command::memory::MemoryFigures;
 use crate::config::live::POLICIES;
@@ -87,16 +87,18 @@ fn percentiles(node: &Node) -> Vec<f64> {
     text.split(' ').filter_map(|word| word.parse().ok()).collect()
 }
 
-/// Everything that `INFO` shows; `databases` as large as this port sees them.
+/// What `INFO` shows, with nothing for what it does not need; `databases` as large as this port sees them.
 #[must_use]
-pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>) -> InfoSnapshot {
+pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>, needs: Needs) -> InfoSnapshot {
     let functions = node.scripts.functions.latest();
     let view = node.view();
     let (mut data_bytes, mut backlog_bytes, mut served) = (0, 0, 0);
-    for (_, measures) in node.store().measures() {
-        data_bytes += measures.data_bytes as u64;
-        backlog_bytes += measures.backlog_bytes as u64;
-        served += measures.served;
+    if needs.measures {
+        for (_, measures) in node.store().measures() {
+            data_bytes += measures.data_bytes as u64;
+            backlog_bytes += measures.backlog_bytes as u64;
+            served += measures.served;
+        }
     }
     let (map, config) = (&view.map, node.config());
     let (network, tls) = (&config.network, &config.tls);
@@ -115,7 +117,7 @@ pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>) -> InfoSnaps
         config_file: config.file.display().to_string(),
         process: process::figures(),
         totals: node.stats.totals(),
-        commands: node.stats.commands(),
+        commands: if needs.commands { node.stats.commands() } else { BTreeMap::new() },
         percentiles: percentiles(node),
         clients: node.clients.len(),
         blocked_clients: node.clients.blocked(),
@@ -135,7 +137,7 @@ pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>) -> InfoSnaps
         backlog_bytes,
         backlog_max: node.config().limits.backlog_bytes() as u64,
         databases,
-        counts: status::count(&view, node.id()),
+        counts: if needs.counts { status::count(&view, node.id()) } else { Counts::default() },
         partitions: map.partitions,
         replication: map.replication,
         nodes: (map.nodes.len(), map.nodes.values().filter(|record| record.is_up()).count()),

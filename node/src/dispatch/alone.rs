@@ -238,6 +238,6 @@ async fn tell(node: &Arc<Node>, args: &Args<'_>, caller: Caller, out: &mut Bytes
     } else {
         BTreeMap::new()
     };
-    let snapshot = snapshot::info(node, caller.port, databases);
+    let snapshot = snapshot::info(node, caller.port, databases, info::Needs::of(&names));
     server::info(*args, &snapshot, &mut ReplyWriter::new(out, caller.version));
 }

@@ -169,7 +169,8 @@ pub(super) async fn sizes(node: &Arc<Node>, caller: Caller) -> BTreeMap<u8, Size
     };
     let mut elsewhere = everywhere::partitions(node, &node.view(), caller);
     elsewhere.retain(|&id| {
-        let Some(partition) = node.store().lock_unless_occupied(id) else { return true };
+        let Some(mut partition) = node.store().lock_unless_occupied(id) else { return true };
+        partition.spare_the_count();
         let is_here = partition.as_primary().is_some();
         if is_here {
             partition::sizes_in(&partition.keyspace, now_ms).for_each(&mut add);

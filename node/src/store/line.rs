@@ -120,7 +120,11 @@ impl Store {
         let notice = self.line(id).get().map(|line| line.notice());
         match notice.as_deref() {
             Some(Some(notice)) => noted(notice),
-            Some(None) | None => present(&self.lock(id)),
+            Some(None) | None => {
+                let mut held = self.lock(id);
+                held.spare_the_count();
+                present(&held)
+            }
         }
     }
 }

@@ -136,6 +136,26 @@ fn fields_that_clients_read_are_there() {
 }
 
 #[test]
+fn a_section_needs_the_figures_that_it_shows_and_no_others() {
+    let with = |change: fn(&mut InfoSnapshot)| {
+        let mut snapshot = example(PortKind::Client);
+        change(&mut snapshot);
+        snapshot
+    };
+    let others = [
+        with(|it| (it.data_bytes, it.backlog_bytes, it.served) = (77, 77, 77)),
+        with(|it| it.counts.primary = 77),
+        with(|it| it.commands.clear()),
+    ];
+    for (title, _) in SECTIONS {
+        let names = &[title.as_bytes()];
+        let Needs { measures, counts, commands } = Needs::of(names);
+        let differs = others.each_ref().map(|other| text(other, names) != text(&with(|_| {}), names));
+        assert_eq!(differs, [measures, counts, commands], "{title}");
+    }
+}
+
+#[test]
 fn no_field_comes_twice() {
     let text = ask(&["all"]);
     let mut names: Vec<&str> = text.lines().filter_map(|line| Some(line.split_once(':')?.0)).collect();

@@ -14,7 +14,7 @@ use std::time::Duration;
 use korum_protocol::id::NodeId;
 
 use super::health;
-use super::info::InfoSnapshot;
+use super::info::{InfoSnapshot, Needs};
 use super::snapshot;
 use crate::dispatch::Port;
 use crate::node::Node;
@@ -81,7 +81,7 @@ impl Figures {
             acknowledgement: link.stopwatch.took(),
         });
         Self {
-            info: snapshot::info(node, Port::Cluster, BTreeMap::new()),
+            info: snapshot::info(node, Port::Cluster, BTreeMap::new(), Needs::ALL),
             keys,
             is_ready: health::readiness(node).is_ok(),
             ways: ways.collect(),
