@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::network::Way;
 use korum_tests::harness::resp::{Connection, Reply, encode, request};
 use korum_tests::harness::wait;
 use korum_tests::harness::wait::Ends;
@@ -286,7 +287,7 @@ fn events_of_keys_are_told_at_every_node() {
 }
 
 #[test]
-fn nothing_overtakes_what_a_script_has_published() {
+fn what_a_script_publishes_comes_before_what_is_published_after_it_has_run() {
     const SCRIPT: &str = "redis.call('publish','news',ARGV[1]..('.'):rep(ARGV[2]))";
     let _alone = alone();
     let cluster = Cluster::start(3);
@@ -320,5 +321,22 @@ fn nothing_overtakes_what_a_script_has_published() {
                 assert_eq!(heard, ['a', 'b'], "{pipelines:?}");
             }
         }
+    }
+}
+
+#[test]
+fn a_script_that_publishes_is_answered_though_a_node_is_not_reached() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(3, &["--replication", "1"]);
+    let leader = cluster.leader().expect("a leader");
+    let (primary, unreached) = ((leader + 1) % 3, (leader + 2) % 3);
+    let key = (0..).map(|number| format!("k{number}")).find(|key| cluster.primary_of(key) == primary);
+    let script = "redis.call('publish','news','a')return(redis.call('incr',KEYS[1]))";
+    let eval = format!("EVAL {script} 1 {}", key.expect("a key"));
+    let mut listener = listener(cluster.nodes[primary].client, "SUBSCRIBE news");
+    cluster.network().set_between(&[primary], &[unreached], Way::Stalled);
+    for (count, through) in [(1, leader), (2, primary)] {
+        assert_eq!(ask(&mut cluster.client(through), &eval).integer(), Some(count));
+        assert_eq!(listener.reply().expect("a message").items()[2].text(), "a");
     }
 }

@@ -175,14 +175,10 @@ impl Batch {
                 let flat: Vec<_> = replies.map(|(task, reply)| (task.partition, reply.flat())).collect();
                 scan(&mut writer, is_last, flat.iter().map(|(partition, reply)| (*partition, &reply[..])));
             }
-            Combine::Any(first) => {
-                let all: Vec<_> = replies.map(|(_, reply)| reply.flat()).collect();
-                let found = all.iter().cycle().skip(first).take(all.len()).find(|reply| !is_null(reply));
-                match found {
-                    Some(reply) => writer.raw(reply),
-                    None => writer.null(),
-                }
-            }
+            Combine::Any => match replies.map(|(_, reply)| reply.flat()).find(|reply| !is_null(reply)) {
+                Some(reply) => writer.raw(&reply),
+                None => writer.null(),
+            },
             Combine::TooLarge => writer.error(REPLY_TOO_LARGE),
             Combine::AllOk => match replies.find(|(_, reply)| reply.copied().first() == Some(&b'-')) {
                 Some((_, error)) => writer.raw(error.copied()),
@@ -192,7 +188,7 @@ impl Batch {
     }
 }
 
-fn is_null(reply: &[u8]) -> bool {
+pub(super) fn is_null(reply: &[u8]) -> bool {
     reply == b"$-1\r\n" || reply == b"_\r\n"
 }
 
@@ -320,7 +316,7 @@ mod tests {
         gathered(&mut batch, Combine::AllOk, &["+OK\r\n", "+OK\r\n"]);
         gathered(&mut batch, Combine::AllOk, &["+OK\r\n", "-ERR x\r\n"]);
         gathered(&mut batch, Combine::Concat, &["*0\r\n", "*2\r\n:1\r\n:2\r\n", "*1\r\n:3\r\n"]);
-        gathered(&mut batch, Combine::Any(1), &["$1\r\na\r\n", "$-1\r\n", "$1\r\nc\r\n"]);
+        gathered(&mut batch, Combine::Any, &["$-1\r\n", "$1\r\nc\r\n", "$1\r\na\r\n"]);
         assert_eq!(
             assembled(&batch),
             ":7\r\n-OOM no\r\n+OK\r\n-ERR x\r\n*3\r\n:1\r\n:2\r\n:3\r\n$1\r\nc\r\n"

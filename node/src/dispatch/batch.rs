@@ -18,7 +18,6 @@ use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::map::PartitionId;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter, Request};
 use korum_protocol::rope::Rope;
-use rand::RngExt;
 
 use super::blocking::park::{Outcome, Parking};
 use super::caller::Caller;
@@ -27,6 +26,7 @@ use super::notable::Sampler;
 use super::own::{Own, Unjoined};
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
 use super::publish::{self, Published};
+use super::receipts::Receipts;
 use super::room::{RoomMade, Which, allowance};
 use super::slices::ARGUMENTS_MAX;
 use super::turn::{Patron, Wanted};
@@ -65,8 +65,8 @@ pub struct Batch {
     pub(super) operations: Vec<Operation>,
     /// What was published and is not everywhere yet.
     pub(super) published: Vec<Published>,
-    /// Its scripts have published something that other nodes may not have yet.
-    pub(super) needs_receipts: bool,
+    /// For what its scripts have published.
+    pub(super) receipts: Receipts,
     pub(super) waits: Waits,
     /// Partitions with a command that could not run yet: later commands on them wait behind it.
     pub(super) blocked: Vec<PartitionId>,
@@ -136,7 +136,7 @@ impl Batch {
             tasks: Vec::new(),
             operations: Vec::new(),
             published: Vec::new(),
-            needs_receipts: false,
+            receipts: Receipts::None,
             waits: Waits::default(),
             blocked: Vec::new(),
             scratch: Rope::new(),
@@ -204,7 +204,7 @@ impl Batch {
         self.late.clear();
         self.operations.clear();
         self.published.clear();
-        self.needs_receipts = false;
+        self.receipts = Receipts::None;
         self.waits.clear();
         self.blocked.clear();
         self.task_bytes = 0;
@@ -282,11 +282,6 @@ impl Batch {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()
-    }
-
-    /// A number below `bound`.
-    pub(super) fn random_below(&mut self, bound: usize) -> usize {
-        self.means.random.random_range(0..bound)
     }
 
     /// Bytes of replies so far.
@@ -480,7 +475,7 @@ impl Batch {
         let names = Names::of(&databases, caller);
         let call = self.means.call(node, *args, &names, &mut keyspace, &mut effects, reply);
         run(&mut Call { allowance: allowance(node), ..call });
-        self.needs_receipts |= publish::needs_receipts(node, &effects);
+        self.receipts.note(node, &effects.notices);
         publish::announce(node, &mut effects, &databases);
     }
 }

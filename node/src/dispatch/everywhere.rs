@@ -8,6 +8,8 @@ use korum_protocol::command::{CommandId, CommandSpec};
 use korum_protocol::id::Epoch;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::Args;
+use rand::RngExt;
+use rand::seq::IndexedRandom;
 
 use super::batch::Batch;
 use super::caller::Caller;
@@ -173,14 +175,17 @@ impl Fan<'_> {
     }
 
     fn random_key(&mut self) {
-        let mut partitions = self.partitions();
-        let is_dense = self.keys_per_partition() >= 1.0;
-        let first = self.batch.random_below(partitions.len().max(1));
-        partitions.rotate_left(first);
-        if is_dense {
-            partitions.truncate(RANDOM_PARTITIONS);
-        }
-        self.ask_each(partitions, &[b"PART", b"RANDOM"], Combine::Any(0));
+        let most = if self.keys_per_partition() >= 1.0 { RANDOM_PARTITIONS } else { usize::MAX };
+        let first = match self.caller.port {
+            Port::Client => self.batch.means.random.random_range(0..self.view.map.partitions) as PartitionId,
+            // Of its own ones, or those behind a gap would be likelier.
+            Port::Cluster | Port::Forwarded => {
+                *self.partitions().choose(&mut self.batch.means.random).unwrap_or(&0)
+            }
+        };
+        let [later, all] = [first, 0].map(|from| partitions_from(from, self.node, self.view, self.caller));
+        let around = later.chain(all.take_while(|&id| id < first));
+        self.ask_each(around.take(most), &[b"PART", b"RANDOM"], Combine::Any);
     }
 
     /// A piece of one partition, wherever it is served.

@@ -4,7 +4,7 @@
 //! failovers in between are nobody's special case.
 //! Not here: what is asked (`everywhere`), a request that is a whole command (`own`), what the answers make together (`assemble`).
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use korum_protocol::command::CommandSpec;
 use korum_protocol::map::{PartitionId, View};
@@ -70,25 +70,34 @@ impl Fan<'_> {
     ) {
         let mut question = Question::new(words);
         for partition in partitions {
-            self.ask(partition, &mut question, &mut combine);
+            if self.ask(partition, &mut question, &mut combine).is_break() {
+                break;
+            }
         }
         self.batch.last().combine = combine;
     }
 
     /// Asks one partition. What it answers here and now is counted in, or left out if it tells nothing; else it is a task's
-    /// reply.
-    fn ask(&mut self, partition: PartitionId, question: &mut Question, combine: &mut Combine) {
+    /// reply. It breaks when no later one could change the answer.
+    fn ask(
+        &mut self,
+        partition: PartitionId,
+        question: &mut Question,
+        combine: &mut Combine,
+    ) -> ControlFlow<()> {
         let is_here = self.view.row(partition).primary == Some(self.node.id());
         let (spec, args) = question.to(partition);
         self.batch.scratch.clear();
         if !(is_here && self.batch.execute(self.node, partition, spec, &args, self.caller, Into::Scratch)) {
             let request = self.batch.own.encode(&args);
-            return self.batch.postpone(spec, partition, TaskRequest::Part(request), false);
+            self.batch.postpone(spec, partition, TaskRequest::Part(request), false);
+            return ControlFlow::Continue(());
         }
         let reply = self.batch.scratch.copied();
         match combine {
             Combine::Sum(sum) if let Some(number) = assemble::integer(reply) => *sum += number,
             Combine::Concat if reply == NOTHING => {}
+            Combine::Any if assemble::is_null(reply) => {}
             Combine::AllOk if reply == OK => {}
             // Of partitions without keys that follow each other the last one says where to go on.
             Combine::Scan { .. } if reply == NO_KEYS && self.batch.has_answered_last(NO_KEYS) => {
@@ -97,8 +106,12 @@ impl Fan<'_> {
             _ => {
                 self.batch.postpone(spec, partition, TaskRequest::Whole, false);
                 self.batch.answer_last();
+                if matches!(combine, Combine::Any) {
+                    return ControlFlow::Break(());
+                }
             }
         }
+        ControlFlow::Continue(())
     }
 }
 

@@ -66,12 +66,15 @@ impl Batch {
                 deadline = self.run_tasks(node, input, deadline, most).await;
                 self.published =
                     published.split_off(published.partition_point(|it| it.command < self.part.end));
+                self.receipts.wait(node, deadline).await;
                 counts = publish::spread(node, &published).await;
             }
             self.count_receivers(&published, &counts);
         }
         self.hold_lease(node, deadline).await;
         self.tell(node);
+        // Last, so that a lease that ends meanwhile costs no answer.
+        self.receipts.wait(node, deadline).await;
         deadline
     }
 

@@ -271,7 +271,7 @@ impl Batch {
         if has_effects {
             primary.replicate(id, &mut partition.history, &mut partition.keyspace, &self.effects);
         }
-        self.needs_receipts |= publish::needs_receipts(node, &self.effects);
+        self.receipts.note(node, &self.effects.notices);
         // Under the lock, so that what happens to a key is told in its order.
         publish::announce(node, &mut self.effects, &partition.keyspace.databases);
         // Those who waited have changed something too, and are others.

@@ -15,7 +15,7 @@
 //! on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases`, `KEYS` by `keys`, which keys stand
 //! out by `notable`; what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
-//! `publish`; new values of settings take effect in `settings`.
+//! `publish`, and scripts wait for `receipts` of theirs; new values of settings take effect in `settings`.
 //! Transactions and scripts reach their partitions as requests of the node's `own`; a blocking pop and `WATCH` are tried `at_once`.
 
 pub mod caller;
@@ -54,6 +54,7 @@ pub mod functions;
 pub mod settings;
 mod finish;
 mod turn;
+mod receipts;
 mod remote;
 mod settle;
 mod repeat;

@@ -72,8 +72,8 @@ pub(super) enum Combine {
         /// No partition comes after the last task's.
         is_last: bool,
     },
-    /// The first task's reply that is not null, from the one with this number on.
-    Any(usize),
+    /// The first task's reply that is not null.
+    Any,
     /// An error: it would be longer than a reply may be.
     TooLarge,
 }

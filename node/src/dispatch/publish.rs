@@ -2,7 +2,8 @@
 //!
 //! For: `PUBLISH` and `SPUBLISH` in a batch, handing what was published to every node that is up, `PUBSUB` for the whole
 //! cluster, and events of keys.
-//! Not here: who listens at this node (`net::pubsub`), what one node answers (`command::pubsub`).
+//! Not here: who listens at this node (`net::pubsub`), what one node answers (`command::pubsub`), waiting for
+//! what scripts have published (`receipts`).
 //!
 //! A message goes to every other node as the request that it came in; there it is handed to those who listen and is
 //! not sent on. Order: what one connection publishes is handed over in its order, at every node. A message never
@@ -136,7 +137,7 @@ impl Batch {
     /// the batch is finished.
     fn publish(&mut self, node: &Node, view: &View, is_shard: bool, args: &Args<'_>, caller: Caller) {
         let has_others = caller.port != Port::Forwarded && others(node, view).next().is_some();
-        let is_unsettled = !self.waits.is_empty() || self.needs_receipts;
+        let is_unsettled = !self.waits.is_empty() || self.receipts.are_needed();
         let is_late = self.has_tasks() || caller.port != Port::Forwarded && is_unsettled;
         if !has_others && !is_late && !node.clients.hub.has_listeners(is_shard) {
             return self.reply(caller.version).integer(0);
@@ -281,23 +282,6 @@ fn announce_all(node: &Node, effects: &mut Effects, databases: &Databases) {
     node.forwards().tell_all(&requests);
 }
 
-/// Is a script's message about to be [announced](announce) to other nodes? Then its answer [waits](until_received) for them:
-/// the next message of its client may take another way.
-#[inline]
-pub(super) fn needs_receipts(node: &Node, effects: &Effects) -> bool {
-    effects.notices.has_published() && others(node, &node.view()).next().is_some()
-}
-
-/// Waits until other nodes have handed over what was announced so far; for half of the time until `deadline` at most, so
-/// that a node that is silent fails no script.
-pub(super) async fn until_received(node: &Node, deadline: Tick) {
-    let now = node.clock().now();
-    let until = now + PEERS_WAIT.min(deadline.since(now) / 2);
-    for receipt in node.forwards().receipts() {
-        receipt.wait_at_most(until.since(node.clock().now())).await;
-    }
-}
-
 /// The setting of which events are told.
 pub const EVENTS: &str = "notify-keyspace-events";
 
@@ -362,7 +346,7 @@ fn encode(message: &Message, out: &mut Rope) {
 }
 
 /// Other nodes that are up.
-fn others<'v>(node: &Node, view: &'v View) -> impl Iterator<Item = NodeId> + use<'v> {
+pub(super) fn others<'v>(node: &Node, view: &'v View) -> impl Iterator<Item = NodeId> + use<'v> {
     let me = node.id();
     view.map.nodes.iter().filter(move |(id, record)| **id != me && record.is_up()).map(|(id, _)| *id)
 }

@@ -6,7 +6,6 @@
 use super::batch::Batch;
 use super::finish::LOOK_AGAIN;
 use super::parts::{Failure, Operation};
-use super::publish;
 use crate::env::Tick;
 use crate::env::mistake::{Mistake, makes};
 use crate::env::witness::{self, Answered};
@@ -15,12 +14,12 @@ use crate::replication::primary::{Settlement, Waits};
 use crate::store::partition::Role;
 
 impl Batch {
-    /// Nothing to wait for: what was executed is on every holder, and the lease held `done_at`, a look at the clock after
-    /// the last operation was executed.
+    /// Nothing to wait for: no receipts are needed, what was executed is on every holder, and the lease held `done_at`,
+    /// a look at the clock after the last operation was executed.
     #[must_use]
     pub fn is_settled(&self, node: &Node, done_at: Tick) -> bool {
         let is_settled = self.waits.are_acknowledged()
-            && !self.needs_receipts
+            && !self.receipts.are_needed()
             && self.run.is_some()
             && self.is_leased_at(node, done_at);
         if is_settled {
@@ -37,13 +36,12 @@ impl Batch {
         self.write_later(node).await;
         self.hold_lease(node, deadline).await;
         self.tell(node);
+        self.receipts.wait(node, deadline).await;
     }
 
-    /// Waits until what was executed here is on every holder, and what it has published at every node.
+    /// Waits until what was executed here is on every holder.
     pub(super) async fn settle(&mut self, node: &Node, deadline: Tick) {
-        if std::mem::take(&mut self.needs_receipts) {
-            publish::until_received(node, deadline).await;
-        }
+        self.receipts.ask(node);
         if self.waits.is_empty() {
             return;
         }

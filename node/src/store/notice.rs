@@ -141,7 +141,7 @@ impl Notices {
     /// A script has published something.
     #[must_use]
     #[inline]
-    pub fn has_published(&self) -> bool {
+    pub fn has_messages(&self) -> bool {
         !self.published.is_empty()
     }
 
