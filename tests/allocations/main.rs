@@ -49,6 +49,8 @@ const THROUGH_ANY_NODE: &[&str] = &[
     "GEOADD places 13.3 38.1 a; GEOPOS places a",
     "XADD stream MAXLEN ~ 10 * a b; XREADGROUP GROUP g c NOACK STREAMS stream >",
     "XREAD COUNT 1 STREAMS stream 0; XRANGE stream - + COUNT 1",
+    "XREVRANGE stream + - COUNT 1; HSCAN hash 0 MATCH n*",
+    "SSCAN numbers 0; ZSCAN sorted 0",
     "MULTI; INCR n; EXPIRE n 900; EXEC",
     "MULTI; GET k; EXEC",
     "PING; TIME",

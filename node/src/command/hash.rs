@@ -7,7 +7,7 @@
 use korum_protocol::resp::reply::decimal;
 
 use super::args::{integer, wrong_number};
-use super::scan::{self, reply_head};
+use super::scan::{self, Found, reply_head};
 use super::string::float::LongDouble;
 use super::{Call, Stop, reply_item, reply_items};
 use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, integer as text};
@@ -246,8 +246,7 @@ pub fn hincrbyfloat(call: &mut Call<'_>) {
 pub fn hscan(call: &mut Call<'_>) {
     scan::walk::<Hash>(call, |hash, options, reply| {
         let scan = hash.scan(options.cursor, options.count);
-        let pairs = scan.indexes.filter_map(|index| hash.scanned(index));
-        let found: Vec<_> = pairs.filter(|(field, _)| options.wants(field)).collect();
+        let found: Found<_> = hash.scanned(&scan).filter(|(field, _)| options.wants(field)).collect();
         let items_each = if options.no_values { 1 } else { 2 };
         reply_head(reply, scan.next, items_each * found.len());
         for (field, value) in found {

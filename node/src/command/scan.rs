@@ -3,12 +3,17 @@
 //! For: `HSCAN SSCAN ZSCAN key cursor [MATCH pattern] [COUNT count]`.
 //! Not here: the walk (`store::collection::Scan`), `SCAN` over keys (`partition`).
 
+use compact_str::ToCompactString;
 use korum_protocol::command::glob;
 use korum_protocol::resp::{Args, ReplyWriter};
+use smallvec::SmallVec;
 
 use super::args::{integer, is};
 use super::{Call, SYNTAX_ERROR, Stop};
 use crate::store::Collection;
+
+/// What one step has found; a usual one takes no allocation.
+pub(super) type Found<T> = SmallVec<[T; 32]>;
 
 /// What such a command asks for.
 #[derive(Debug)]
@@ -19,7 +24,7 @@ pub struct ScanOptions {
     pub count: usize,
     /// `NOVALUES` of `HSCAN`: fields only.
     pub no_values: bool,
-    pattern: Option<Box<[u8]>>,
+    pattern: Option<SmallVec<[u8; 64]>>,
 }
 
 /// Reads the cursor, argument 2; no digits are a zero. As in Redis, that comes before the key is looked up, and the
@@ -96,6 +101,6 @@ pub(super) fn walk<C: Collection + Send + 'static>(
 /// Opens the answer: the cursor, and an array of `items`, which the caller writes next.
 pub fn reply_head(reply: &mut ReplyWriter<'_>, next: u64, items: usize) {
     reply.array(2);
-    reply.bulk(next.to_string().as_bytes());
+    reply.bulk(next.to_compact_string().as_bytes());
     reply.array(items);
 }

@@ -6,7 +6,7 @@
 
 use korum_protocol::resp::ReplyWriter;
 
-use super::scan::{self, reply_head};
+use super::scan::{self, Found, reply_head};
 use super::{Call, reply_item, reply_string};
 use crate::replication::effect::{Effect, Reach};
 use crate::store::OwnedItem;
@@ -178,8 +178,8 @@ fn note_lent(call: &mut Call<'_>, source: Place<'_>, target: Place<'_>, member: 
 pub fn sscan(call: &mut Call<'_>) {
     scan::walk::<Set>(call, |set, options, reply| {
         let scan = set.scan(options.cursor, options.count);
-        let members = scan.indexes.filter_map(|index| set.nth(index));
-        let found: Vec<_> = members.filter(|member| options.wants(&member.bytes())).collect();
+        let members = scan.items(set.iter(), |index| set.nth(index));
+        let found: Found<_> = members.filter(|member| options.wants(member.spelled(&mut [0; 20]))).collect();
         reply_head(reply, scan.next, found.len());
         found.into_iter().for_each(|member| reply_string(reply, member));
     });

@@ -8,7 +8,7 @@
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use super::args::{is, wrong_number};
-use super::scan::{self, reply_head};
+use super::scan::{self, Found, reply_head};
 use super::{Call, SYNTAX_ERROR, reply_item};
 use crate::store::{Change, Classes, Item, Kind, Score, SortedSet, SortedSetChange, SortedSetRef};
 
@@ -135,8 +135,8 @@ fn rank(call: &mut Call<'_>, command: &str, count: fn(usize, usize) -> usize) {
 pub fn zscan(call: &mut Call<'_>) {
     scan::walk::<SortedSet>(call, |set, options, reply| {
         let scan = set.scan(options.cursor, options.count);
-        let pairs = scan.indexes.filter_map(|index| set.nth(index));
-        let found: Vec<_> = pairs.filter(|(member, _)| options.wants(member)).collect();
+        let pairs = scan.items(set.iter(), |index| set.nth(index));
+        let found: Found<_> = pairs.filter(|(member, _)| options.wants(member)).collect();
         reply_head(reply, scan.next, 2 * found.len());
         for (member, score) in found {
             reply.bulk(member);

@@ -332,4 +332,16 @@ impl Scan {
         let start = end.saturating_sub(count.max(1));
         Self { indexes: start..end, next: start as u64 }
     }
+
+    /// Its items: the first of `all` if it begins with them, else each by its index. Packed ones are found by index only
+    /// by passing the others.
+    pub fn items<T>(
+        &self,
+        mut all: impl Iterator<Item = T>,
+        nth: impl Fn(usize) -> Option<T>,
+    ) -> impl Iterator<Item = T> {
+        self.indexes
+            .clone()
+            .filter_map(move |index| if self.indexes.start == 0 { all.next() } else { nth(index) })
+    }
 }

@@ -237,10 +237,16 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// The field with this index in the hash's order, as [`Self::scan`] gives it, unless it is hidden.
+    /// The field with this index in the hash's order, unless it is hidden.
     #[must_use]
-    pub fn scanned(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
+    pub fn nth(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
         self.at(index).filter(|(field, _)| !self.hides(field))
+    }
+
+    /// The fields of a step that [`Self::scan`] has given, but for hidden ones.
+    pub fn scanned(self, scan: &Scan) -> impl Iterator<Item = (&'a [u8], Item<'a>)> {
+        let all = scan.items(self.all_items(), move |index| self.at(index));
+        all.filter(move |(field, _)| !self.hides(field))
     }
 
     fn at(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {

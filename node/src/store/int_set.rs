@@ -62,7 +62,7 @@ impl<'a> IntSetRef<'a> {
     /// How many there are.
     #[must_use]
     pub fn len(self) -> usize {
-        self.bytes.len() / self.width
+        self.bytes.len() >> self.width.trailing_zeros()
     }
 
     /// None.
@@ -74,13 +74,11 @@ impl<'a> IntSetRef<'a> {
     /// The integer with this index.
     #[must_use]
     pub fn get(self, index: usize) -> Option<i64> {
-        let start = index.checked_mul(self.width)?;
-        let bytes = self.bytes.get(start..start + self.width)?;
-        // The sign fills the bytes that were left out.
-        let fill = if bytes[self.width - 1] & 0x80 == 0 { 0 } else { 0xff };
-        let mut whole = [fill; 8];
-        whole[..self.width].copy_from_slice(bytes);
-        Some(i64::from_le_bytes(whole))
+        Some(match self.width {
+            2 => i16::from_le_bytes(*self.bytes.as_chunks().0.get(index)?).into(),
+            4 => i32::from_le_bytes(*self.bytes.as_chunks().0.get(index)?).into(),
+            _ => i64::from_le_bytes(*self.bytes.as_chunks().0.get(index)?),
+        })
     }
 
     /// All, ascending.
@@ -90,16 +88,11 @@ impl<'a> IntSetRef<'a> {
 
     /// The index of an integer, or where it belongs.
     fn search(self, number: i64) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.get(middle).map(|found| found.cmp(&number)) {
-                Some(std::cmp::Ordering::Less) => low = middle + 1,
-                Some(std::cmp::Ordering::Equal) => return Ok(middle),
-                _ => high = middle,
-            }
+        match self.width {
+            2 => self.bytes.as_chunks().0.binary_search_by_key(&number, |it| i16::from_le_bytes(*it).into()),
+            4 => self.bytes.as_chunks().0.binary_search_by_key(&number, |it| i32::from_le_bytes(*it).into()),
+            _ => self.bytes.as_chunks().0.binary_search_by_key(&number, |it| i64::from_le_bytes(*it)),
         }
-        Err(low)
     }
 
     /// Whether an integer is there.

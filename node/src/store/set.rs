@@ -313,6 +313,25 @@ impl Set {
         set
     }
 
+    /// Of members that all differ, so that none has to be looked for among the others.
+    pub fn of_distinct<'a>(members: impl IntoIterator<Item = StringRef<'a>>) -> Self {
+        let mut set = Self::default();
+        for member in members {
+            match (&mut set.0, member) {
+                (Form::Integers(integers), StringRef::Integer(number))
+                    if integers.as_ref().len() < INTEGERS_MAX =>
+                {
+                    integers.insert(number);
+                }
+                (Form::Packed(packed), StringRef::Bytes(bytes)) if fits_packed(packed.len(), bytes) => {
+                    packed.push(bytes)
+                }
+                _ => set.add(member.spelled(&mut [0; 20])),
+            }
+        }
+        set
+    }
+
     /// Does what a primary did.
     pub fn apply(&mut self, change: &SetChange<'_>) {
         match *change {
@@ -337,9 +356,7 @@ impl Set {
                     return;
                 }
                 // As in Redis: what does not fit packed becomes a table at once.
-                None if integers.as_ref().len() < PACKED_MEMBERS_MAX
-                    && member.len() <= PACKED_MEMBER_BYTES_MAX =>
-                {
+                None if fits_packed(integers.as_ref().len(), member) => {
                     let texts: Vec<_> = integers.as_ref().iter().map(|number| number.to_string()).collect();
                     let mut packed = PackedRef::EMPTY.copy_into(std::mem::take(integers.buffer_mut()));
                     texts.iter().for_each(|text| packed.push(text.as_bytes()));
@@ -352,7 +369,7 @@ impl Set {
             if packed.as_ref().position(member, 1).is_some() {
                 return;
             }
-            if packed.len() < PACKED_MEMBERS_MAX && member.len() <= PACKED_MEMBER_BYTES_MAX {
+            if fits_packed(packed.len(), member) {
                 return packed.push(member);
             }
             self.unpack();
@@ -382,7 +399,7 @@ impl Set {
     fn unpack(&mut self) {
         if !self.view().is_table() {
             let mut table = Box::<Table>::default();
-            self.view().iter().for_each(|member| table.add(Item::Plain(&member.bytes())));
+            self.view().iter().for_each(|member| table.add(Item::Plain(member.spelled(&mut [0; 20]))));
             self.0 = Form::Table(table);
         }
     }
@@ -408,6 +425,11 @@ impl Set {
     }
 }
 
+/// Can a set of so many members be packed with one more?
+fn fits_packed(members: usize, member: &[u8]) -> bool {
+    members < PACKED_MEMBERS_MAX && member.len() <= PACKED_MEMBER_BYTES_MAX
+}
+
 impl Pieces for Set {
     fn pieces(&self) -> usize {
         if let Form::Table(table) = &self.0 { table.members.pieces() } else { 1 }
@@ -427,10 +449,11 @@ impl Pieces for Set {
     }
 }
 
+#[cfg(test)]
 impl<'a> FromIterator<StringRef<'a>> for Set {
     fn from_iter<T: IntoIterator<Item = StringRef<'a>>>(members: T) -> Self {
         let mut set = Self::default();
-        members.into_iter().for_each(|member| set.add(&member.bytes()));
+        members.into_iter().for_each(|member| set.add(member.spelled(&mut [0; 20])));
         set
     }
 }

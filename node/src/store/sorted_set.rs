@@ -393,6 +393,25 @@ impl SortedSet {
         set
     }
 
+    /// Of members that all differ, in any order: it has its last form from the beginning.
+    pub fn of_distinct<'a>(pairs: impl IntoIterator<Item = Pair<'a>>) -> Self {
+        let mut pairs = pairs.into_iter().fuse();
+        let mut first: Vec<_> = pairs.by_ref().take(PACKED_MEMBERS_MAX + 1).collect();
+        if first.len() > PACKED_MEMBERS_MAX
+            || first.iter().any(|(member, _)| member.len() > PACKED_MEMBER_BYTES_MAX)
+        {
+            let mut set = Self::table();
+            first.into_iter().chain(pairs).for_each(|(member, score)| set.put(member, score));
+            return set;
+        }
+        first.sort_unstable_by_key(|&(member, score)| (score, member));
+        let mut packed = Packed::default();
+        first
+            .into_iter()
+            .for_each(|(member, score)| packed.insert(packed.len(), [member, &score.to_bytes()]));
+        packed.into()
+    }
+
     /// Does what a primary did.
     pub fn apply(&mut self, change: &SortedSetChange<'_>) {
         match *change {

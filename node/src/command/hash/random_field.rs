@@ -24,9 +24,9 @@ pub fn hrandfield(call: &mut Call<'_>) {
                 None => open_one(size, reply),
             },
             move |hash, index, reply| {
-                let all_shown = || Vec::from_iter((0..hash.total()).filter(|&at| hash.scanned(at).is_some()));
+                let all_shown = || Vec::from_iter((0..hash.total()).filter(|&at| hash.nth(at).is_some()));
                 let at = if hash.len() < hash.total() { shown.get_or_init(all_shown)[index] } else { index };
-                let Some((field, value)) = hash.scanned(at) else { return };
+                let Some((field, value)) = hash.nth(at) else { return };
                 if in_pairs {
                     reply.array(2);
                 }

@@ -2,7 +2,6 @@
 //!
 //! For: intersections, unions and differences, answered, counted or stored.
 
-use std::borrow::Cow;
 use std::collections::HashSet;
 use std::ops::Range;
 
@@ -12,7 +11,7 @@ use korum_protocol::resp::ReplyWriter;
 use crate::command::args::integer;
 use crate::command::operand::{Operand, Subtrahends};
 use crate::command::{Call, SYNTAX_ERROR, Stop, reply_string};
-use crate::store::{Classes, Collection, Keyspace, Set, SetRef, StringRef, Value, ValueRef};
+use crate::store::{self, Classes, Collection, Keyspace, Set, SetRef, StringRef, Value, ValueRef};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -75,7 +74,7 @@ fn store(call: &mut Call<'_>, operation: Operation, event: &'static str) {
         read_all(call, keys.clone())?;
         let members = operation.of(&sets(call.keyspace, call, keys), usize::MAX);
         call.room_for_result(members.iter().map(|member| member.len()))?;
-        let result: Set = members.into_iter().collect();
+        let result = Set::of_distinct(members);
         let (target, count) = (call.place(1), result.view().len());
         if count == 0 {
             call.delete_and_notify(target);
@@ -161,13 +160,32 @@ fn intersection<'s>(sets: &[Option<SetRef<'s>>], limit: usize) -> Vec<StringRef<
 }
 
 fn union<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
-    let mut seen: HashSet<Cow<'s, [u8]>, RandomState> = HashSet::default();
+    let at_least = sets.iter().flatten().map(|set| set.len()).max().unwrap_or(0);
+    let mut seen = HashSet::with_capacity_and_hasher(at_least, RandomState::default());
     let members = sets.iter().flatten().flat_map(|set| set.iter());
-    members.filter(|member| seen.insert(member.bytes())).collect()
+    members.filter(|member| seen.insert(Identity::of(*member))).collect()
+}
+
+/// A member, however its set keeps it.
+#[derive(PartialEq, Eq, Hash)]
+enum Identity<'s> {
+    Integer(i64),
+    Text(&'s [u8]),
+}
+
+impl<'s> Identity<'s> {
+    fn of(member: StringRef<'s>) -> Self {
+        match member {
+            StringRef::Integer(number) => Self::Integer(number),
+            StringRef::Bytes(bytes) | StringRef::Raw(bytes) => {
+                store::integer::parse(bytes).map_or(Self::Text(bytes), Self::Integer)
+            }
+        }
+    }
 }
 
 fn difference<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
     let Some((Some(first), others)) = sets.split_first() else { return Vec::new() };
     let others = Subtrahends::new(others.iter().flatten().copied().map(Operand::Plain), first.len());
-    first.iter().filter(|member| others.lack(&member.bytes())).collect()
+    first.iter().filter(|member| others.lack(member.spelled(&mut [0; 20]))).collect()
 }

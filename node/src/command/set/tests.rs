@@ -7,6 +7,21 @@ use korum_protocol::resp::ProtocolVersion;
 use crate::command::testing::Bench;
 
 #[test]
+fn an_integer_is_one_member_of_a_union_however_it_is_kept() {
+    let integers = |from: usize| (from..from + 512).map(|number| format!(" {number}")).collect::<String>();
+    Bench::new().expect(&[
+        (&format!("sadd low{}", integers(0)), ":512|"),
+        (&format!("sadd high{}", integers(1)), ":512|"),
+        ("sadd texts 1 01 +1 -0", ":4|"),
+        ("sunionstore all low texts", ":515|"),
+        ("sunionstore all low low", ":512|"),
+        ("object encoding all", "$6|intset|"),
+        ("sunionstore all low high", ":513|"),
+        ("object encoding all", "$9|hashtable|"),
+    ]);
+}
+
+#[test]
 fn members_are_added_found_and_removed() {
     Bench::new().expect(&[
         ("sadd s a b a", ":2|"),

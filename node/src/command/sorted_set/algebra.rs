@@ -131,7 +131,7 @@ fn store_result(call: &mut Call<'_>, operation: Operation, command: &'static str
         let sources = sources(call.keyspace, call, keys, &options);
         let found = operation.of(sources, options.aggregate);
         call.room_for_result(found.iter().map(|(member, _)| member.len()))?;
-        let set: SortedSet = found.iter().map(|(member, score)| (&member[..], *score)).collect();
+        let set = SortedSet::of_distinct(found.iter().map(|(member, score)| (&member[..], *score)));
         drop(found);
         let target = call.place(1);
         store(call, target, set, command);

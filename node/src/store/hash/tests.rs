@@ -42,7 +42,7 @@ proptest! {
         }
         prop_assert_eq!(hash.view().len(), model.len());
         prop_assert!(hash.view().iter().all(|(field, value)| model.get(field).map(Vec::as_slice) == Some(value)));
-        prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().scanned(at).map(|(field, value)| (field, value.bytes())) == Some(pair)));
+        prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at).map(|(field, value)| (field, value.bytes())) == Some(pair)));
         if let Form::Table(table) = hash.form {
             prop_assert_eq!(table.texts, table.fields.iter().map(Field::len).collect());
         }
@@ -60,7 +60,7 @@ proptest! {
         let (mut cursor, mut seen, mut gone) = (0, Vec::new(), removed.iter());
         loop {
             let scan = hash.view().scan(cursor, count);
-            seen.extend(scan.indexes.filter_map(|index| hash.view().scanned(index)).map(|(field, _)| field.to_vec()));
+            seen.extend(hash.view().scanned(&scan).map(|(field, _)| field.to_vec()));
             cursor = scan.next;
             if let Some(&number) = gone.next() {
                 hash.apply(&HashChange::Delete { field: &name(number as u16) });

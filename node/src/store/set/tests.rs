@@ -36,7 +36,8 @@ proptest! {
         let found: BTreeSet<_> = set.view().iter().map(|member| member.bytes().into_owned()).collect();
         prop_assert_eq!(&found, &model);
         prop_assert!(set.view().iter().enumerate().all(|(at, member)| set.view().nth(at) == Some(member)));
-        prop_assert_eq!(set.view().iter().collect::<Set>(), set.clone());
+        let (added, built) = (set.view().iter().collect::<Set>(), Set::of_distinct(set.view().iter()));
+        prop_assert!(added == set && built == set && built.view().form() == added.view().form());
         if let Form::Table(table) = set.0 {
             prop_assert_eq!(table.texts, model.iter().map(Vec::len).collect());
         }

@@ -41,6 +41,10 @@ impl Model {
         prop_assert!(set.iter().enumerate().all(|(at, pair)| set.nth(at) == Some(pair)));
         prop_assert_eq!(set.iter().count(), order.len());
         let collected: SortedSet = set.iter().collect();
+        let built = SortedSet::of_distinct(order.iter().rev().copied());
+        prop_assert!(
+            built.view().upwards(0).eq(set.upwards(0)) && built.view().form() == collected.view().form()
+        );
         prop_assert_eq!(collected.view(), set);
         Ok(())
     }
