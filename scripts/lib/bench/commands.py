@@ -25,6 +25,7 @@ INCR n:#
 INCRBYFLOAT f:# 0.1
 APPEND a:# more
 EXPIRE s:# 1000
+EXISTS s:# s:#
 DEL s:#
 LPUSH l job
 RPOP l
@@ -38,11 +39,16 @@ SADD set member:#
 SISMEMBER set member:#
 SPOP set
 SADD few:#0 member:#
+SADD {{n}}low {" ".join(map(str, range(200)))}
+SADD {{n}}high {" ".join(map(str, range(100, 300)))}
+SINTER {{n}}low {{n}}high
+SUNIONSTORE {{n}}both {{n}}low {{n}}high
 HSET h field:# {VALUE}
 HGET h field:#
 HSET o:# name "John Smith" age 33 mail john@example.com city Paris
 HGET o:# mail
 HGETALL o:#
+HSCAN o:# 0
 HINCRBY o:# age 1
 ZADD z # member:#
 ZINCRBY z 5 member:#
@@ -52,11 +58,16 @@ ZRANGEBYSCORE z # +inf LIMIT 0 10
 ZPOPMIN z
 XADD x MAXLEN ~ 1000 * field {VALUE}
 XRANGE x - + COUNT 10
+XREVRANGE x + - COUNT 1
 PFADD p member:#
+PFMERGE {{p}}all p
+PFCOUNT {{p}}all p
 PUBLISH channel message
 EVAL "return redis.call('INCR', KEYS[1])" 1 n:#
 EVAL "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0" 1 lock:# token
 SCAN 0 COUNT 100
+RANDOMKEY
+INFO server
 SET kb:# {"x" * 1024}
 GET kb:#
 SET page:# {"x" * 10240}

@@ -33,7 +33,7 @@ def run(bench, options):
     for _, name in itertools.product(range(options.rounds), options.servers):
         server = starters[name]()
         fills.setdefault(server.name, []).append(fill(server, options))
-        bench.ends.pop()()  # its memory is needed
+        bench.end_last()
 
     def medians(part):
         return [[name, *map(median, zip(*(one[part] for one in told)))] for name, told in fills.items()]

@@ -16,7 +16,6 @@ ROW = 100  # requests under way on a connection
 DRAWN_ROWS = 50
 CONNECTIONS = 4
 TURNS = 2  # so often all keys are replaced before anything is measured
-PROFILE_SECONDS = 2
 
 
 def add_arguments(parser):
@@ -42,7 +41,7 @@ def run(bench, options):
         figures = zip(*(medians(told) for told in zip(*runs)))
         table.append([size, *(cell for theirs, ours in figures for cell in (theirs, ours, ratio(ours, theirs)))])
         if options.profile:
-            profiles.append(profile.row(size, servers[1], PROFILE_SECONDS, lambda: write(servers[1], rows, PROFILE_SECONDS)))
+            profiles.append(profile.row(size, servers[1], lambda: write(servers[1], rows, profile.SECONDS)))
         bench.end_all()
     columns = [(f"{what}: {servers[0].name}", "korum", "ratio") for what in ("cpu µs", "keys", "keys per resident MiB")]
     report.table("by the mean length of values", ["bytes", *itertools.chain(*columns)], table)

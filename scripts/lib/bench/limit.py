@@ -83,7 +83,7 @@ def measure(bench, options, report, case):
         share = None if case == "copies" else 100 * least_share(server, drained)  # nobody writes to the third
         yield [f"{case}, {size} B", peak, used, data, share, told["per_second"] * each / (1 << 20),
                told["max_us"] / 1000, told["errors"]]
-    bench.ends.pop()()
+    bench.end_last()
 
 
 def least_share(server, drained):

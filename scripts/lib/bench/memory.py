@@ -40,11 +40,6 @@ def starters(bench):
     return (bench.redis, lambda: bench.korum(threads=2))
 
 
-def stop(bench):
-    """Ends the server that was started last: its memory is needed."""
-    bench.ends.pop()()
-
-
 def overhead(resident, empty, count, size):
     """Bytes of each key above itself and its value."""
     return (resident - empty) / count - KEY_BYTES - size
@@ -61,7 +56,7 @@ def per_key(bench, options, report):
             filled = count
             time.sleep(options.settle)
             rows[size, px is not None, count][server.name].append(overhead(server.resident_bytes(), empty, count, size))
-        stop(bench)
+        bench.end_last()
     names, table = list(next(iter(rows.values()))), []
     for (size, px, count), row in sorted(rows.items()):
         theirs, ours = row.values()
@@ -92,7 +87,7 @@ def fragmentation(bench, options, report):
         grown = last[0] - empty[0]
         rows.append([server.name, over(first, empty), over(last, empty), grown / (1 << 20), stays / (1 << 20),
                      ratio(100.0 * stays, grown)])
-        stop(bench)
+        bench.end_last()
     report.table(
         f"resident over allocated, after {options.refills} rounds of deleting and refilling half of {count:,} keys "
         f"with other sizes; what stays {options.give_back:.0f} s after all were deleted",

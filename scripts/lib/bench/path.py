@@ -11,7 +11,6 @@ from bench.report import Report, median, ratio
 
 DEPTHS = (1, 16, 100)
 TESTS = ("GET", "SET")
-PROFILE_SECONDS = 2
 
 
 def add_arguments(parser):
@@ -40,8 +39,8 @@ def measure(server, test, depth, options, **more):
 
 def profiled(server, test, depth, options, **more):
     """One more run, under perf: its row."""
-    return profile.row(f"{test} P={depth} {server.name}", server, PROFILE_SECONDS,
-                       lambda: measure(server, test, depth, options, seconds=PROFILE_SECONDS, **more))
+    return profile.row(f"{test} P={depth} {server.name}", server,
+                       lambda: measure(server, test, depth, options, seconds=profile.SECONDS, **more))
 
 
 def run(bench, options):

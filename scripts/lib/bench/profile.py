@@ -11,17 +11,18 @@ import tempfile
 
 from local import Problem
 
+SECONDS = 2
 FUNCTIONS = 3
 COLUMNS = ["", "kernel %", "C library %", "rest %", "largest of the rest"]
 
 
-def row(name, server, seconds, work):
-    """Looks at a server for so long while `work` is done."""
+def row(name, server, work):
+    """Looks at a server for SECONDS while `work` is done."""
     if not shutil.which("perf"):
         raise Problem("perf is not on the PATH; on Debian: apt-get install linux-perf")
     with tempfile.TemporaryDirectory(prefix="korum-bench-") as directory:
         path, pids = os.path.join(directory, "perf.data"), ",".join(str(pid) for pid, _ in server.processes)
-        with subprocess.Popen(["perf", "record", "-q", "-N", "-o", path, "-p", pids, "sleep", str(seconds)]) as perf:
+        with subprocess.Popen(["perf", "record", "-q", "-N", "-o", path, "-p", pids, "sleep", str(SECONDS)]) as perf:
             work()
         if perf.returncode != 0:
             raise Problem("perf may not look at the servers: run this as root, or lower kernel.perf_event_paranoid")

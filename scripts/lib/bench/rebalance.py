@@ -86,7 +86,7 @@ def join(bench, options, extra):
         time.sleep(min(2.0, options.before))
         told = foreground.outcome()
     for _ in servers:
-        bench.ends.pop()()
+        bench.end_last()
     # The next cluster's journals would wait for the disk behind what this one saved.
     os.sync()
     spans = ((0, began - options.before / 5), (began, ended), (ended + WINDOW_MS / 1000, None))

@@ -124,6 +124,10 @@ class Bench:
             end()
         self.ends, self.loads = [], []
 
+    def end_last(self):
+        """Ends the server that was started last, so that its memory is free."""
+        self.ends.pop()()
+
     def load(self, **options):
         """A load that goes on beside others."""
         self.loads.append(load.Load(**options))

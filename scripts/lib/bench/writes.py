@@ -102,7 +102,7 @@ def measure(bench, options, report, manner):
         peak = max(int(fields_of(node.call("INFO", "memory"))["used_memory_rss_peak"]) for node in nodes)
         failures = sum(errors[error] for error in failed)
         yield 100 * peak / limit, errors.total() - failures, failures
-    bench.ends.pop()()
+    bench.end_last()
 
 
 def write(port, commands):
