@@ -80,13 +80,14 @@ fn nobody_runs_the_old_function_after_the_answer() {
     std::thread::scope(|scope| {
         let ends = Ends(&is_over);
         for index in 0..3 {
-            for tag in [TAGS[index], TAGS[index + 3]] {
+            let [one, other] = [index, index + 3].map(|at| format!("FCALL which 1 {{{}}}k", TAGS[at]));
+            for words in [one, other, "FCALL which 0".into()] {
                 let (cluster, answered, is_over, calls) = (&cluster, &answered, &is_over, &calls);
                 scope.spawn(move || {
                     let mut client = cluster.client(index);
                     while !is_over.load(Ordering::SeqCst) {
                         let least = answered.load(Ordering::SeqCst) as i64;
-                        let reply = call(&mut client, &format!("FCALL which 1 {{{tag}}}k"));
+                        let reply = call(&mut client, &words);
                         let Reply::Integer(number) = reply else { panic!("{reply:?}") };
                         assert!(number >= least, "node {index}: {number} after {least} was answered");
                         calls.fetch_add(1, Ordering::SeqCst);

@@ -91,9 +91,7 @@ fn fcall(
     caller: Caller,
 ) -> Result<(), String> {
     let Ok(count @ 1..) = function::count_keys(args) else {
-        if !are_valid(node) {
-            return Err(UNKNOWN.into());
-        }
+        // They were valid after it had come (`must_ask`), so a change since then was answered after it was sent.
         batch.run_apart(node, args, caller, |call| function::nested(call, reads_only));
         return Ok(());
     };
@@ -126,7 +124,8 @@ pub(super) fn must_wait(node: &Node, spec: &CommandSpec, args: &Args<'_>) -> boo
     calls && !are_valid(node)
 }
 
-/// Is it a call without keys, which runs here, while this node has to ask for the functions first?
+/// Is it a call without keys, which runs here, while this node has to ask for the functions first? To be asked of
+/// every call before it is [`run`].
 #[must_use]
 pub fn must_ask(node: &Node, spec: &CommandSpec, args: &Args<'_>) -> bool {
     matches!(spec.id, CommandId::FCall | CommandId::FCallRo)
@@ -162,7 +161,9 @@ pub(super) async fn run_alone(
     out: &mut BytesMut,
 ) {
     if let CommandId::FCall | CommandId::FCallRo = spec.id {
-        let _ = refresh(node, node.request_deadline()).await;
+        if !refresh(node, node.request_deadline()).await && !asker.session.transaction.queues(spec) {
+            return ReplyWriter::new(out, caller.version).error(UNKNOWN);
+        }
         return scripts::run_now(node, spec, args, caller, asker).await.copy_to(out);
     }
     let mut reply = ReplyWriter::new(out, caller.version);
