@@ -24,7 +24,6 @@ use crate::node::Node;
 
 /// Longest pause before the copies are counted again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// Runs `WAIT numreplicas timeout`. Dropping it only ends the wait.
 pub(super) async fn run(
@@ -45,7 +44,7 @@ pub(super) async fn run(
         let is_over = until.is_some_and(|until| node.clock().now() >= until);
         let unblocked = asker.client.take_unblock();
         if unblocked == Some(Unblock::Error) {
-            reply.error(UNBLOCKED);
+            reply.error(Unblock::ERROR);
             break;
         }
         if count >= wanted || is_over || unblocked.is_some() {

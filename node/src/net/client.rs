@@ -85,6 +85,11 @@ pub enum Unblock {
     Error = 2,
 }
 
+impl Unblock {
+    /// The text of that error, as in Redis.
+    pub const ERROR: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+}
+
 /// Does a connection wait for its client to send something?
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rest {

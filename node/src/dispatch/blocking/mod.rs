@@ -49,7 +49,6 @@ pub mod tend;
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// What a key takes that is waited for, beside the request, about, bytes.
 const KEY_BYTES: usize = 128;
-const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 const FULL: &str = "ERR too many clients wait in blocking commands on this node";
 
 /// May the command wait?
@@ -290,7 +289,7 @@ impl Blocking<'_> {
 
     fn over(&self, over: &Over) -> Rope {
         match over {
-            Over::Unblocked(Unblock::Error) => self.error(UNBLOCKED),
+            Over::Unblocked(Unblock::Error) => self.error(Unblock::ERROR),
             // Where it waited last it may have been served.
             _ if self.is_resumed => self.error(UNKNOWN),
             Over::Time | Over::Unblocked(Unblock::Timeout) => {

@@ -11,14 +11,14 @@ use std::sync::atomic::{
     AtomicPtr, AtomicUsize,
     Ordering::{Acquire, Relaxed, Release},
 };
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use rustix::mm::{Advice, MapFlags, MprotectFlags, ProtFlags, madvise, mmap_anonymous, mprotect, munmap};
 use rustix::param::page_size;
 
 use super::extents::{Extents, Kind, Spare, Unit};
 use super::pager;
-use crate::executor::{pause_in_freeing, worker};
+use crate::executor::{self, pause_in_freeing, worker};
 
 /// What is taken is a multiple of that, and begins at one.
 pub const UNIT_BYTES: usize = 1 << 10;
@@ -49,7 +49,7 @@ static TAKEN: AtomicUsize = AtomicUsize::new(0);
 static CEILING: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 fn lock() -> MutexGuard<'static, Extents<'static>> {
-    EXTENTS.lock().unwrap_or_else(PoisonError::into_inner)
+    executor::lock(&EXTENTS)
 }
 
 fn units(bytes: usize) -> u32 {

@@ -172,8 +172,8 @@ impl Block {
         let (bytes, mut from, mut to, mut removed) = (self.bytes.to_mut(), start, start, 0);
         while from < bytes.len() {
             let mut rest = &bytes[from..];
-            let id = Self::entry_id(first, rest);
             let entry = take_string(&mut rest);
+            let id = entry.and_then(|mut entry| take_id(&mut entry, first));
             let end = if entry.is_some() { bytes.len() - rest.len() } else { bytes.len() };
             if id.is_some_and(&is_gone) {
                 removed += 1;
@@ -189,13 +189,6 @@ impl Block {
         }
         self.len -= removed;
         usize::from(removed)
-    }
-
-    fn entry_id(first: StreamId, mut entries: &[u8]) -> Option<StreamId> {
-        let mut entry = take_string(&mut entries)?;
-        let ms = first.ms.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
-        let seq = first.seq.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
-        Some(StreamId { ms, seq })
     }
 
     /// Appends the first of its bytes, and returns the rest.
@@ -253,11 +246,17 @@ impl Block {
 #[inline]
 fn take_entry<'a>(rest: &mut &'a [u8], first: StreamId, pairs: usize, names: &'a [u8]) -> Option<Entry<'a>> {
     let mut entry = take_string(rest)?;
-    let ms = first.ms.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
-    let seq = first.seq.wrapping_add(unzigzag(take_number(&mut entry)?) as u64);
+    let id = take_id(&mut entry, first)?;
     let own = take_number(&mut entry)? as usize;
     let (pairs, names) = if own == 0 { (pairs, Some(names)) } else { (own, None) };
-    Some(Entry { id: StreamId { ms, seq }, pairs, names, content: entry })
+    Some(Entry { id, pairs, names, content: entry })
+}
+
+#[inline]
+fn take_id(entry: &mut &[u8], first: StreamId) -> Option<StreamId> {
+    let ms = first.ms.wrapping_add(unzigzag(take_number(entry)?) as u64);
+    let seq = first.seq.wrapping_add(unzigzag(take_number(entry)?) as u64);
+    Some(StreamId { ms, seq })
 }
 
 fn zigzag(number: i64) -> u64 {
