@@ -120,11 +120,13 @@ fn waiting_ends_in_time_or_by_command_or_with_the_client() {
         for (line, ms) in
             [("BLPOP k 0.2", 200), ("BRPOP k l{k} 1", 1000), ("BLMOVE k l{k} LEFT LEFT 0.35", 350)]
         {
-            let begun = Instant::now();
-            assert_eq!(cluster.client(index).call(line).expect("a reply"), Reply::Null, "{line}");
-            let took = begun.elapsed();
-            let limits = Duration::from_millis(ms)..Duration::from_millis(ms + 150);
-            assert!(limits.contains(&took), "{line} took {took:?}");
+            wait::assert_quick(line, |_| {
+                let begun = Instant::now();
+                assert_eq!(cluster.client(index).call(line).expect("a reply"), Reply::Null, "{line}");
+                let took = begun.elapsed();
+                assert!(took >= Duration::from_millis(ms), "{line} took {took:?}");
+                (took, Duration::from_millis(ms + 150))
+            });
         }
         // By command, with an error and without.
         for (how, is_error) in [("ERROR", true), ("TIMEOUT", false), ("", false)] {

@@ -70,14 +70,16 @@ fn other_partitions_are_served_meanwhile_though_somebody_asks_for_its_own() {
     let (cluster, primary, other) = with_set(500_000, "20s");
     let near = cluster.key_of("near", primary);
     for node in [primary, other] {
-        let commands = [format!("INCR {near}"), "INCR {big}count".to_owned()];
-        let (took, [beside, behind]) = waits_beside(&cluster, node, commands, || {
-            let stored =
-                patient(&cluster, node).call("ZUNIONSTORE {big}sorted 1 {big}set").expect("an answer");
-            assert_eq!(stored.integer(), Some(500_000), "{stored:?}");
+        wait::assert_quick("another partition", |_| {
+            let commands = [format!("INCR {near}"), "INCR {big}count".to_owned()];
+            let (took, [beside, behind]) = waits_beside(&cluster, node, commands, || {
+                let stored =
+                    patient(&cluster, node).call("ZUNIONSTORE {big}sorted 1 {big}set").expect("an answer");
+                assert_eq!(stored.integer(), Some(500_000), "{stored:?}");
+            });
+            assert!(behind > took / 3, "its own partition waited {behind:?} of {took:?}");
+            (beside, took / 4)
         });
-        assert!(behind > took / 3, "its own partition waited {behind:?} of {took:?}");
-        assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
     }
 }
 
@@ -89,11 +91,13 @@ fn a_write_of_very_many_short_arguments_holds_up_no_other_partition() {
     let mut client = patient(&cluster, primary);
     for (command, each, stored) in [("SADD", "", 200_000), ("HSET", " 1", 200_000), ("ZADD", " 1", 1)] {
         let items: String = (0..200_000).map(|item| format!(" {item:012}{each}")).collect();
-        let write = [words(&format!("{command} {{big}}{command}{items}"))];
-        let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], || {
-            assert_eq!(client.pipeline(&write).expect("an answer")[0].integer(), Some(stored));
+        wait::assert_quick(&format!("another partition beside {command}"), |attempt| {
+            let write = [words(&format!("{command} {{big}}{command}{attempt}{items}"))];
+            let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], || {
+                assert_eq!(client.pipeline(&write).expect("an answer")[0].integer(), Some(stored));
+            });
+            (beside, took / 2)
         });
-        assert!(beside < took / 2, "{command}: another partition waited {beside:?} of {took:?}");
     }
 }
 
@@ -105,14 +109,16 @@ fn a_pipeline_that_is_lengthy_only_as_a_whole_lets_others_in_between() {
     patient(&cluster, primary).call(&format!("RPUSH {{big}}list{items}")).expect("RPUSH");
     let near = cluster.key_of("near", primary);
     for node in [primary, other] {
-        let mut client = patient(&cluster, node);
-        // The first batches of a connection are short.
-        client.pipeline(&vec![words("PING"); 2000]).expect("PING");
-        let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], || {
-            let replies = client.pipeline(&vec![words("LREM {big}list 0 none"); 500]).expect("answers");
-            assert!(replies.iter().all(|reply| reply.integer() == Some(0)), "{replies:?}");
+        wait::assert_quick("another partition", |_| {
+            let mut client = patient(&cluster, node);
+            // The first batches of a connection are short.
+            client.pipeline(&vec![words("PING"); 2000]).expect("PING");
+            let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], || {
+                let replies = client.pipeline(&vec![words("LREM {big}list 0 none"); 500]).expect("answers");
+                assert!(replies.iter().all(|reply| reply.integer() == Some(0)), "{replies:?}");
+            });
+            (beside, took / 4)
         });
-        assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
     }
 }
 
@@ -125,13 +131,16 @@ fn a_script_that_has_taken_long_once_holds_up_no_other_partition_again() {
     let scripts =
         ["for n = 1, 3e7 do end return 1", "return #redis.call('SORT', KEYS[1], 'ALPHA', 'LIMIT', 0, 1)"];
     for (node, script) in [primary, other].into_iter().zip(scripts) {
-        let run = || {
-            let eval = ["EVAL", script, "1", "{big}set"].map(Vec::from).to_vec();
-            assert_eq!(patient(&cluster, node).pipeline(&[eval]).expect("EVAL")[0].integer(), Some(1));
-        };
-        run();
-        let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], run);
-        assert!(beside < took / 4, "another partition waited {beside:?} of {took:?}");
+        wait::assert_quick("another partition", |attempt| {
+            let unknown = format!("{script} -- {attempt}");
+            let run = || {
+                let eval = ["EVAL", &unknown, "1", "{big}set"].map(Vec::from).to_vec();
+                assert_eq!(patient(&cluster, node).pipeline(&[eval]).expect("EVAL")[0].integer(), Some(1));
+            };
+            run();
+            let (took, [beside]) = waits_beside(&cluster, primary, [format!("EXISTS {near}")], run);
+            (beside, took / 4)
+        });
     }
 }
 
@@ -162,11 +171,14 @@ fn a_short_write_that_takes_long_holds_up_no_replica_either() {
     let cluster = Cluster::start_with(2, &["--threads", "1", "--request-timeout", "20s"]);
     let (primary, copy) = (cluster.primary_of("bits"), 1 - cluster.primary_of("bits"));
     let commands = [primary, copy].map(|node| format!("INCR {}", cluster.key_of("near", node)));
-    let (took, waits) = waits_beside(&cluster, copy, commands, || {
-        let before = patient(&cluster, primary).call("SETBIT bits 3000000000 1").expect("SETBIT");
-        assert_eq!(before.integer(), Some(0));
+    wait::assert_quick("other partitions", |_| {
+        patient(&cluster, primary).call("DEL bits").expect("DEL");
+        let (took, [one, other]) = waits_beside(&cluster, copy, commands.clone(), || {
+            let before = patient(&cluster, primary).call("SETBIT bits 3000000000 1").expect("SETBIT");
+            assert_eq!(before.integer(), Some(0));
+        });
+        (one.max(other), took / 4)
     });
-    assert!(waits.iter().all(|wait| *wait < took / 4), "others waited {waits:?} of {took:?}");
     let mut reader = cluster.cluster_port(copy);
     assert!(reader.call("READONLY").expect("READONLY").is_ok());
     assert_eq!(reader.call("GETBIT bits 3000000000").expect("GETBIT").integer(), Some(1));

@@ -47,13 +47,16 @@ fn a_weak_write_does_not_wait_for_a_copy_that_sleeps() {
     let key = key.expect("node 0 is primary of some key whose copy is on node 1");
     assert!(ask(&format!("SET {key} 1")).is_ok());
     assert!(ask("KORUM CONSISTENCY async").is_ok());
-    cluster.pause(1);
-    let begin = Instant::now();
-    assert!(ask(&format!("SET {key} 2")).is_ok());
-    assert!(begin.elapsed() < Duration::from_millis(100), "{:?}", begin.elapsed());
-    assert_eq!(ask("WAIT 1 50"), Reply::Integer(0), "the copy has not told that it has it");
-    cluster.resume(1);
-    assert_eq!(ask("WAIT 1 10000"), Reply::Integer(1));
+    wait::assert_quick("a weak write", |_| {
+        cluster.pause(1);
+        let begin = Instant::now();
+        assert!(ask(&format!("SET {key} 2")).is_ok());
+        let took = begin.elapsed();
+        assert_eq!(ask("WAIT 1 50"), Reply::Integer(0), "the copy has not told that it has it");
+        cluster.resume(1);
+        assert_eq!(ask("WAIT 1 10000"), Reply::Integer(1));
+        (took, Duration::from_millis(100))
+    });
 }
 
 #[test]

@@ -26,6 +26,19 @@ pub fn so(what: &str, mut is_so: impl FnMut() -> bool) {
     until(what, Duration::from_secs(10), || if is_so() { Ok(()) } else { Err("it is not so".to_owned()) });
 }
 
+/// Checks a bound on a time of which a busy host may take as much by itself. It does so now and then, and a node that
+/// has the fault every time: so the best of some measurements counts. `measure` gets the number of its attempt, must
+/// not gain by earlier ones, and returns what was measured and the bound.
+///
+/// # Panics
+/// When none is below its bound.
+#[track_caller]
+pub fn assert_quick(what: &str, measure: impl FnMut(usize) -> (Duration, Duration)) {
+    const ATTEMPTS: usize = 6;
+    let missed: Vec<_> = (0..ATTEMPTS).map(measure).take_while(|(time, bound)| time >= bound).collect();
+    assert!(missed.len() < ATTEMPTS, "{what}: times and their bounds were {missed:?}");
+}
+
 /// Sets a flag when it goes, so also when the test fails: threads of a scope that work until then would never end
 /// otherwise, and the test with them.
 pub struct Ends<'a>(pub &'a AtomicBool);
