@@ -242,14 +242,13 @@ impl Rebalancer {
             }
         }
         for copy in primary.copies.iter() {
-            if let Some(link) = copy.link().filter(|_| copy.is_catching_up()) {
-                let needs_room = copy.may_wait_for_room() && !keyspace.is_empty();
-                if needs_room && self.streams.has_no_room(id, link, now) {
+            if let Some(stream) = Stream::to(copy, id, keyspace) {
+                if stream.needs_room && self.streams.has_no_room(id, &stream.link, now) {
                     found.full.insert(copy.node);
                     continue;
                 }
                 let queue = if copy.is_required { &mut found.awaited } else { &mut found.waiting };
-                queue.push(Stream { partition: id, link: Arc::clone(link), needs_room });
+                queue.push(stream);
                 found.busy.insert(id);
             }
             if let Some(task) = tasks.iter().find(|task| task.target == copy.node) {

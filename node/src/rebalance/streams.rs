@@ -19,7 +19,7 @@ use crate::replication::link::Link;
 use crate::replication::primary::Sent;
 use crate::replication::promise::ASKING_BYTES_MIN;
 use crate::store::limit::{Room, room_for_copy};
-use crate::store::{Partition, Role};
+use crate::store::{Keyspace, Partition, Role};
 
 /// Bytes of chunks that are read before a pause: a fraction of a millisecond of work, here and at the target.
 const SLICE_BYTES: usize = 64 << 10;
@@ -36,6 +36,13 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// What a copy of these keys waits for, if anything.
+    #[must_use]
+    pub fn to(copy: &PeerCopy, partition: PartitionId, keyspace: &Keyspace) -> Option<Self> {
+        let link = Arc::clone(copy.link().filter(|_| copy.is_catching_up())?);
+        Some(Self { partition, link, needs_room: copy.may_wait_for_room() && !keyspace.is_empty() })
+    }
+
     /// Sends the next repair, or the next chunk if its bytes fit. `held` is its partition.
     pub(super) fn send(
         &self,
@@ -59,9 +66,11 @@ impl Stream {
         Some(sent)
     }
 
+    /// Not if the copy has come to need room meanwhile.
     fn is_waiting(&self, held: &Partition) -> bool {
         let waits = |copy: &PeerCopy| {
-            copy.is_catching_up() && copy.link().is_some_and(|link| Arc::ptr_eq(link, &self.link))
+            Self::to(copy, self.partition, &held.keyspace)
+                .is_some_and(|now| Arc::ptr_eq(&now.link, &self.link) && (self.needs_room || !now.needs_room))
         };
         held.as_primary().is_some_and(|primary| primary.copies.iter().any(waits))
     }

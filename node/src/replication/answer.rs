@@ -72,7 +72,7 @@ pub enum Degree {
     Pressing,
     /// Since version 15: it has more than writes could have brought, and new copies wait for good.
     Full,
-    /// Since version 15: those that are begun are given up when they are written.
+    /// Since version 15: copies that nobody waits for are given up before they grow.
     Overfull,
 }
 

@@ -57,8 +57,12 @@ impl<T: Send + 'static> Aside<T> {
 
     /// An outcome has to be waited for before the next frame.
     pub fn is_full(&self) -> bool {
-        let at_hand = self.under_way.front().unwrap_or(&0);
-        self.bytes - at_hand >= BYTES_MAX || self.under_way.len() >= FRAMES_MAX
+        self.waiting_bytes() >= BYTES_MAX || self.under_way.len() >= FRAMES_MAX
+    }
+
+    /// Bytes of the frames behind the one at hand.
+    pub fn waiting_bytes(&self) -> usize {
+        self.bytes - self.under_way.front().unwrap_or(&0)
     }
 
     /// Takes a frame, if it is not full; `coming` counts for it until its turn.

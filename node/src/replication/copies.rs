@@ -81,7 +81,7 @@ pub struct PeerCopy {
     pub proposed: Option<Epoch>,
     /// Everything that was ever to be acknowledged by it was, before the link broke.
     pub is_clean: bool,
-    /// Its node had nothing to build on when it was last asked.
+    /// Its node had nothing to build on when it was last asked, or no room for that.
     pub is_new: bool,
     /// A command has waited for room on its link, since the last write. It lags then, even if it owes nothing.
     pub has_held_up: bool,
@@ -165,13 +165,16 @@ impl PeerCopy {
         matches!(self.stage, Stage::Live { .. } | Stage::Streaming { .. }) && !self.is_unsent()
     }
 
-    /// Nobody waits for it, and its node takes far less than is written, or has no room for the rest of it.
+    /// Nobody waits for it, and its node takes far less than is written, or has no room for more.
     #[inline]
     pub(super) fn is_outrun(&self) -> bool {
-        let is_too_much = |link: &Arc<Link>| {
-            link.overflows() || self.is_new && self.is_catching_up() && link.is_short(Degree::Overfull)
-        };
+        let is_too_much = |link: &Arc<Link>| link.overflows() || link.is_short(Degree::Overfull);
         !self.is_required && self.is_fed() && self.link().is_some_and(is_too_much)
+    }
+
+    /// Nobody waits for it and its node is overfull: what that has of it is not built on, since it might grow.
+    pub(super) fn is_crowded_out(&self) -> bool {
+        !self.is_required && self.link().is_some_and(|link| link.is_short(Degree::Overfull))
     }
 
     /// Everything sent was acknowledged.

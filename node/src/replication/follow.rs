@@ -80,12 +80,25 @@ async fn follow_frames(
     signs_of_life.set_missed_tick_behavior(MissedTickBehavior::Delay);
     still_short.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut arrivals = Arrivals::at(node, Inlet::Copy);
+    // A primary that has known this node only as overfull would send the same on its next connection.
+    let mut had_room = false;
     let mut pledge = Pledge::default();
     let (mut compared, mut is_due) = (Vec::new(), false);
     loop {
         // Frames that are already here are acknowledged together.
         while let Some(frame) = connection.reader.buffered().map_err(text)? {
             node.stats.of(worker_number()).add(Counter::ReplicationBytesIn, frame.body.len() as u64);
+            while frame.kind == LARGE_MESSAGES && has_to_wait(node, &frame.body, &aside) {
+                let applied =
+                    with_signs_of_life(node, sender, aside.applied(), &mut connection.writer, last).await?;
+                last.large = applied.told(&mut compared);
+                is_due = true;
+            }
+            if !node.is_overfull() {
+                had_room = true;
+            } else if had_room && frame.kind != DEMAND && floods(node, &frame.body, 0) {
+                return Err("maxmemory leaves no room for what is written to copies that catch up".into());
+            }
             match frame.kind {
                 MESSAGES => {
                     let applying = apply_frame(node, sender, tenure, frame.body, false);
@@ -103,13 +116,6 @@ async fn follow_frames(
                     is_due = true;
                 }
                 LARGE_MESSAGES => {
-                    while aside.is_full() {
-                        let applied =
-                            with_signs_of_life(node, sender, aside.applied(), &mut connection.writer, last)
-                                .await?;
-                        last.large = applied.told(&mut compared);
-                        is_due = true;
-                    }
                     is_due |= arrivals.note(connection.reader.begun());
                     let coming =
                         (frame.body.len() > PIECE_BYTES).then(|| Coming::new(node, frame.body.len()));
@@ -216,6 +222,27 @@ impl Applied {
 async fn view_of(node: &Node, epoch: Epoch) -> Result<Arc<View>, &'static str> {
     node.reached(epoch, MAP_WAIT).await.ok_or("this node's map does not follow")?;
     Ok(node.view())
+}
+
+/// Has this frame to wait for one that is aside? Nothing is read meanwhile: so not for room while that one may need
+/// evictions, which come the same way.
+fn has_to_wait(node: &Node, body: &[u8], aside: &Aside<Applied>) -> bool {
+    aside.is_full() || aside.is_busy() && !node.evicts_ahead() && floods(node, body, aside.waiting_bytes())
+}
+
+/// Is there no room for this frame `beside` so many bytes, and does it write to a copy that nobody waits for? No credit
+/// bounds such writes: tens of megabytes may be behind it, which go with the connection.
+fn floods(node: &Node, body: &[u8], beside: usize) -> bool {
+    if !node.is_flooded_by(beside + body.len()) {
+        return false;
+    }
+    let (view, mut messages) = (node.view(), body.get(HEADER_BYTES..).unwrap_or_default());
+    let catches_up = |row: &Row| row.replica_set.contains(&node.id()) && !row.holders.contains(&node.id());
+    std::iter::from_fn(|| message::decode(&mut messages).ok()).any(|Message { partition, body, .. }| {
+        matches!(body, Body::Effects { .. } | Body::Passing { .. } | Body::Part { .. })
+            && u32::from(partition) < view.map.partitions
+            && catches_up(view.row(partition))
+    })
 }
 
 /// Is this frame in the large lane only because it had to follow a larger one, or a chunk, of its partition?

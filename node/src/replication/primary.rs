@@ -285,14 +285,15 @@ impl Primary {
         match &copy.stage {
             Stage::Comparing { link, question } if Arc::ptr_eq(link, on) && *question == answer.question => {
                 let link = Arc::clone(on);
-                copy.is_new = answer.standing.is_none();
+                let standing = answer.standing.filter(|_| !copy.is_crowded_out());
+                copy.is_new = standing.is_none();
                 if copy.may_wait_for_room() {
                     // What is there is of no use, and would take the room that it waits for.
                     let (from, to) = (HashPosition::START.get(), HashPosition::END.get());
                     let body = Body::Chunk { from, to, services: Vec::new(), bytes: &Rope::new() };
                     link.append(&Message { partition: answer.partition, era: self.era, body });
                 }
-                copy.stage = match answer.standing {
+                copy.stage = match standing {
                     Some(standing) => Stage::Behind { link, standing },
                     None => Stage::Streaming { link, progress: Progress::default(), parts: None },
                 };
@@ -313,8 +314,8 @@ impl Primary {
     }
 
     /// Sends a copy that is not in step all that it lacks, or, if that is too much or not known, the next chunk of
-    /// a stream. `None`, with nothing sent, when the copy is not waiting for anything (any more), or when `fits` says no to
-    /// the bytes of a chunk or part.
+    /// a stream. `None` when the copy is not waiting for anything (any more), is asked again since its node is overfull, or
+    /// when `fits` says no to the bytes of a chunk or part.
     pub fn catch_up(
         &mut self,
         partition: PartitionId,
@@ -327,6 +328,9 @@ impl Primary {
         let era = self.era;
         let copy = self.copies.iter_mut().find(|copy| copy.node == node)?;
         let link = Arc::clone(copy.link().filter(|link| !link.is_broken())?);
+        if copy.is_catching_up() && !copy.is_new && copy.is_crowded_out() {
+            copy.ask_again(partition, era, history);
+        }
         if let Stage::Behind { standing, .. } = &mut copy.stage {
             let mut states = Rope::new();
             if let Some((body, keys)) = repair(history, keyspace, standing, &mut states) {

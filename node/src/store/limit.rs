@@ -326,6 +326,12 @@ impl Node {
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 
+    /// May keys have to go for a long value that is on its way?
+    #[must_use]
+    pub fn evicts_ahead(&self) -> bool {
+        self.limit.coming.load(Relaxed) > 0 && self.policy().is_some()
+    }
+
     /// What a limit leaves for data, bytes.
     fn room_for_data(&self) -> u64 {
         let limit = self.live.maxmemory();

@@ -1,4 +1,4 @@
-//! A node without eviction joins one that has more than it may hold, and is to have a copy of all.
+//! A node without eviction joins, or comes back to, one that has more than it may hold, and is to have a copy of all.
 
 use std::time::Duration;
 
@@ -32,6 +32,10 @@ fn write(cluster: &Cluster, command: &str, numbers: std::ops::Range<usize>, byte
 
 fn join_until_copies_wait(cluster: &mut Cluster) {
     cluster.add();
+    wait_until_copies_wait(cluster);
+}
+
+fn wait_until_copies_wait(cluster: &Cluster) {
     until("the log tells", PATIENCE, || {
         cluster.log(0).contains("has no room for them").then_some(()).ok_or_else(|| "not yet".to_owned())
     });
@@ -95,6 +99,48 @@ fn writes_to_a_copy_that_waits_half_way_do_not_fill_its_node() {
     assert_within_the_tenth(&cluster, 1);
     write(&cluster, "DEL {tag}#", 1_000..4_000, 0);
     cluster.wait_ready(PATIENCE);
+}
+
+#[test]
+fn writes_that_pile_up_while_a_new_node_stands_still_do_not_fill_it() {
+    let _alone = alone();
+    let command = "SET {tag}# V";
+    for bytes in [100_000, 1_000_000] {
+        let mut cluster = start(1, "noeviction");
+        let [before, all] = [300_000_000, 340_000_000].map(|sum| sum / bytes);
+        write(&cluster, command, 0..before, bytes);
+        join_until_copies_wait(&mut cluster);
+        let streams = cluster.client(0).figure("sync_full");
+        cluster.pause(1);
+        write(&cluster, command, before..all, bytes);
+        cluster.resume(1);
+        until("it is begun anew", PATIENCE, || {
+            write(&cluster, command, 0..1, bytes);
+            (cluster.client(0).figure("sync_full") > streams)
+                .then_some(())
+                .ok_or_else(|| "not yet".to_owned())
+        });
+        assert_within_the_tenth(&cluster, 1);
+        assert_done_with_room(&cluster);
+        assert_eq!(cluster.client(1).call("DBSIZE").expect("DBSIZE").integer(), Some(all as i64));
+    }
+}
+
+#[test]
+fn a_replica_that_has_missed_more_than_it_can_hold_waits_for_room_too() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(2, &["--replication", "2", "--rebalance-bytes-per-second", "0"]);
+    let tag = cluster.key_of("tag", 0);
+    let command = format!("SET {{{tag}}}# V");
+    limit(&cluster, 1, "noeviction");
+    write(&cluster, &command, 0..2_000, 100_000);
+    cluster.network().hold_back(b"vvvvvvvv");
+    write(&cluster, &command, 2_000..3_200, 100_000);
+    cluster.network().heal();
+    wait_until_copies_wait(&cluster);
+    assert_within_the_tenth(&cluster, 1);
+    assert_done_with_room(&cluster);
+    assert!(cluster.client(1).figure("used_memory") > 3_200 * 100_000);
 }
 
 #[test]

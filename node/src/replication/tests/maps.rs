@@ -77,6 +77,7 @@ impl Sim {
             applied: Acknowledged::default(),
             answers: VecDeque::new(),
             is_superseded: false,
+            is_overfull: false,
         });
         let partition = &mut self.nodes[from].partition;
         if let Partition { role: Role::Primary(primary), history, .. } = partition {

@@ -1,5 +1,5 @@
-//! A primary, its copies and lossy links under random schedules: writes, reads, breaks, pauses, deaths, cutovers
-//! and maps that are passed over. Checks I2 at every step, and that everything comes to rest.
+//! A primary, its copies and lossy links under random schedules: writes, reads, breaks, pauses, deaths, cutovers,
+//! overfull nodes and maps that are passed over. Checks I2 at every step, and that everything comes to rest.
 //!
 //! Reading order: what there is (`world`), what it says (`traffic`) and does (`commands`, `moves`), how it changes
 //! (`maps`, `membership`).
@@ -18,12 +18,13 @@ use rand::RngExt;
 
 use self::world::{NODES, PARTITION, Sim, content, id};
 use super::copies::{PeerCopy, Stage};
+use crate::env::Tick;
 
 impl Sim {
     fn step(&mut self) {
         let at = self.any_node();
         let wire = (!self.wires.is_empty()).then(|| self.random.random_range(0..self.wires.len()));
-        match (self.random.random_range(0..100), wire) {
+        match (self.random.random_range(0..102), wire) {
             (0..12, _) => self.execute(at, true),
             (12..18, _) => self.execute(at, false),
             (18..26, _) => self.settle(),
@@ -49,6 +50,7 @@ impl Sim {
             }
             (97, _) => self.drop_lagging(at),
             (98, _) => self.change_membership(),
+            (100.., Some(wire)) => self.wires[wire].is_overfull = self.chance(4),
             _ => {}
         }
     }
@@ -90,6 +92,10 @@ impl Sim {
 
     /// Nothing more happens but what is under way: everything must come to rest, whole and equal.
     fn rest(&mut self) {
+        for wire in &mut self.wires {
+            wire.is_overfull = false;
+            wire.link.note_shortage(None, Tick(1));
+        }
         for _ in 0..400 {
             for at in 0..NODES {
                 self.come_back(at);

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use korum_protocol::id::Epoch;
 
 use super::world::{PARTITION, Sim, count, id};
+use crate::env::Tick;
+use crate::replication::answer::Degree;
 use crate::replication::history::Path;
 use crate::replication::link::Lane;
 use crate::replication::message::{self, Body, Message};
@@ -91,6 +93,7 @@ impl Sim {
         let wire = &mut self.wires[at];
         let Some((last, compared)) = wire.answers.pop_front() else { return };
         let link = Arc::clone(&wire.link);
+        link.note_shortage(wire.is_overfull.then_some(Degree::Overfull), Tick(1));
         for answer in compared {
             let Partition { role, keyspace, history, .. } = &mut self.nodes[wire.from].partition;
             let Some(primary) = role.primary_mut().filter(|primary| primary.era == answer.era) else {

@@ -57,6 +57,8 @@ pub(super) struct Wire {
     pub(super) applied: Acknowledged,
     pub(super) answers: VecDeque<(Acknowledged, Vec<Compared>)>,
     pub(super) is_superseded: bool,
+    /// What its answers say of the memory at its end.
+    pub(super) is_overfull: bool,
 }
 
 /// A command that was executed and not yet answered.

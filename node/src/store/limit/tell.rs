@@ -12,8 +12,10 @@ use crate::replication::answer::{Degree, Shortage};
 /// A node is full when data has taken so many tenths of the room of buffers. Writes take five at most, so one that they have
 /// filled gets back all that it had before a new start, and so does one that takes its place.
 const FULL_TENTHS: u64 = 6;
-/// With so many it is overfull: writes to its unfinished copies would take it beyond the tenth.
-const OVERFULL_TENTHS: u64 = 8;
+/// With so many it is overfull: primaries give up those of its copies that nobody waits for.
+const OVERFULL_TENTHS: u64 = 7;
+/// What they have sent before they hear of that may take it to so many.
+const FLOODED_TENTHS: u64 = 8;
 /// The part of the limit that primaries are asked for at once. Several may hear it, so what goes may be more.
 const ASKED_PART: u64 = 256;
 /// Or this part of what is too much, if that is more, as when the limit was lowered.
@@ -26,13 +28,32 @@ impl Node {
         let excess = self.excess(self.limit.here.expected())?;
         let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
         let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
-        let degree = match self.used_memory().saturating_sub(excess.limit) {
-            over if over > of_buffers(excess.limit, OVERFULL_TENTHS) => Degree::Overfull,
-            over if over > of_buffers(excess.limit, FULL_TENTHS) => Degree::Full,
-            _ if excess.is_pressing() || self.limit.is_awaited() => Degree::Pressing,
-            _ => Degree::Slight,
+        let degree = if self.passes(FULL_TENTHS, 0) {
+            if self.is_overfull() { Degree::Overfull } else { Degree::Full }
+        } else if excess.is_pressing() || self.limit.is_awaited() {
+            Degree::Pressing
+        } else {
+            Degree::Slight
         };
         Some(Shortage { bytes, degree })
+    }
+
+    /// Is its shortage of [`Degree::Overfull`]?
+    #[must_use]
+    pub fn is_overfull(&self) -> bool {
+        self.passes(OVERFULL_TENTHS, 0)
+    }
+
+    /// Would so many more bytes leave too little of the tenth above the limit for buffers?
+    #[must_use]
+    pub fn is_flooded_by(&self, bytes: usize) -> bool {
+        self.passes(FLOODED_TENTHS, bytes)
+    }
+
+    /// Would data, with `more` bytes, take over so many tenths of the room of buffers?
+    fn passes(&self, tenths: u64, more: usize) -> bool {
+        let limit = self.live.maxmemory();
+        limit > 0 && (self.used_memory() + more as u64).saturating_sub(limit) > of_buffers(limit, tenths)
     }
 
     /// Bytes of writes that each primary may have under way to this node; `None` without a limit.
