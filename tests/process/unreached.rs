@@ -1,5 +1,7 @@
 //! A replica that the leader hears and its primary does not reach: writes go on, and do not pile up for it.
 
+use std::time::{Duration, Instant};
+
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::network::Way;
 use korum_tests::harness::resp::Connection;
@@ -17,6 +19,28 @@ fn short_writes_do_not_pile_up_for_a_replica_that_is_not_reached() {
 #[test]
 fn large_writes_go_on_without_a_replica_that_is_not_reached() {
     write_while_cut_off(1 << 20, "async");
+}
+
+#[test]
+fn a_replica_that_was_dropped_is_not_waited_for_again_before_it_has_caught_up() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(3, &["--replication", "3"]);
+    let leader = cluster.leader().expect("a leader");
+    let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (mut client, command) = (cluster.client(primary), format!("INCR {}", cluster.key_of("k", primary)));
+    let mut write = || {
+        let began = Instant::now();
+        assert_eq!(client.call(&command).expect("INCR").error(), None);
+        began.elapsed()
+    };
+    cluster.network().set_between(&[primary], &[replica], Way::Stalled);
+    write();
+    // A cutover would wait for a second, and the next come a quarter of one later.
+    let end = Instant::now() + Duration::from_secs(3);
+    let longest = std::iter::repeat_with(write).take_while(|_| Instant::now() < end).max().expect("a write");
+    assert!(longest < Duration::from_millis(700), "a write waited {longest:?}");
+    cluster.network().heal();
+    cluster.wait_ready(PATIENCE);
 }
 
 fn write_while_cut_off(value_bytes: usize, consistency: &str) {

@@ -19,7 +19,7 @@ use crate::node::Node;
 use crate::replication::follow::STORED_TIMES;
 use crate::replication::link::Link;
 use crate::replication::primary::Primary;
-use crate::replication::promise::{self, ASKING_BYTES_MIN, Demand, Promise};
+use crate::replication::promise::{self, ASKING_BYTES_MIN, Demand, Promise, Unanswered};
 use crate::store::Source;
 use crate::store::limit::{Coming, OUT_OF_MEMORY_THERE, Pin, Room, Scratch};
 
@@ -58,6 +58,7 @@ pub(super) struct RoomMade {
     pub is_promised: bool,
     refusal: Option<&'static str>,
     _promises: Vec<Promise>,
+    _unanswered: Vec<Unanswered>,
     pub scratch: Scratch,
 }
 
@@ -98,11 +99,13 @@ impl Need {
             Ok((promises, scratch)) => (promises, scratch, None),
             Err(why) => (Vec::new(), Scratch::default(), Some(why)),
         };
+        let asked = self.copies.as_ref().filter(|_| refusal.is_none()).map_or(&[][..], |(links, _)| links);
         RoomMade {
             which: self.which,
             growth: scratch.bytes().min(self.growth),
             is_promised: self.copies.as_ref().is_some_and(|(links, _)| links.len() == promises.len()),
             refusal,
+            _unanswered: Unanswered::among(asked, &promises),
             _promises: promises,
             scratch,
         }

@@ -256,7 +256,7 @@ impl Rebalancer {
                 found.busy.insert(id);
                 if copy.proposed == Some(task.membership_epoch) {
                     found.open.push(*task);
-                } else if copy.is_complete() || task.already_holds {
+                } else if task.already_holds || copy.is_complete() && !stalled.contains(&copy.node) {
                     found.ready.push(*task);
                 }
             }

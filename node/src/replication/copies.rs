@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::PartitionId;
+use korum_protocol::rope::Rope;
 
 use super::answer::{Degree, Standing};
 use super::history::History;
@@ -23,6 +24,7 @@ use super::link::{Lane, Link, Place};
 use super::message::{Body, Message};
 use super::progress::Progress;
 use crate::env::mistake::{Mistake, makes};
+use crate::store::HashPosition;
 use crate::store::parts::PartsId;
 
 /// All other copies of a partition: those of its holders, and of nodes that catch up.
@@ -81,7 +83,7 @@ pub struct PeerCopy {
     pub proposed: Option<Epoch>,
     /// Everything that was ever to be acknowledged by it was, before the link broke.
     pub is_clean: bool,
-    /// Its node had nothing to build on when it was last asked, or no room for that.
+    /// Its node had nothing to build on when it was last asked, or was told to remove that.
     pub is_new: bool,
     /// A command has waited for room on its link, since the last write. It lags then, even if it owes nothing.
     pub has_held_up: bool,
@@ -120,7 +122,7 @@ pub enum Stage {
     Live {
         /// The connection.
         link: Arc<Link>,
-        /// Position on the link of the message that completed the copy.
+        /// Position on the link of the message that completed the copy, or of the last that was waited for in vain.
         completed: Place,
         /// Position on the link of the last message about this partition.
         sent: Place,
@@ -165,16 +167,13 @@ impl PeerCopy {
         matches!(self.stage, Stage::Live { .. } | Stage::Streaming { .. }) && !self.is_unsent()
     }
 
-    /// Nobody waits for it, and its node takes far less than is written, or has no room for more.
+    /// Nobody waits for it, and its node takes far less than is written, or may have no room for more.
     #[inline]
     pub(super) fn is_outrun(&self) -> bool {
-        let is_too_much = |link: &Arc<Link>| link.overflows() || link.is_short(Degree::Overfull);
+        let is_too_much = |link: &Arc<Link>| {
+            link.overflows() || link.is_short(Degree::Overfull) || link.asker.is_unanswered()
+        };
         !self.is_required && self.is_fed() && self.link().is_some_and(is_too_much)
-    }
-
-    /// Nobody waits for it and its node is overfull: what that has of it is not built on, since it might grow.
-    pub(super) fn is_crowded_out(&self) -> bool {
-        !self.is_required && self.link().is_some_and(|link| link.is_short(Degree::Overfull))
     }
 
     /// Everything sent was acknowledged.
@@ -234,10 +233,34 @@ impl PeerCopy {
         }
     }
 
+    /// It is to be sent as a whole. Unless clients wait for it, its node removes what it has: that is of no use, and would
+    /// take the room that the stream waits for.
+    pub(super) fn begin_stream(&mut self, partition: PartitionId, era: Epoch, link: &Arc<Link>) {
+        if !self.is_required {
+            let (from, to) = (HashPosition::START.get(), HashPosition::END.get());
+            let body = Body::Chunk { from, to, services: Vec::new(), bytes: &Rope::new() };
+            link.append(&Message { partition, era, body });
+            self.is_new = true;
+        }
+        self.stage = Stage::Streaming { link: Arc::clone(link), progress: Progress::default(), parts: None };
+    }
+
     /// Everything was sent, with the message at `sent`: from now on the copy gets every effect.
     pub(super) fn goes_live(&mut self, link: Arc<Link>, sent: Place) {
         self.is_clean = false;
         self.stage = Stage::Live { link, completed: sent, sent };
+    }
+
+    /// Answers wait for it no longer. It is not complete before it has all that was sent so far: offered as a holder
+    /// at once, it would be waited for again.
+    pub(super) fn release(&mut self) {
+        self.is_required = false;
+        if let Stage::Live { completed, sent, .. } = &mut self.stage {
+            *completed = *sent;
+        }
+        if let Some(link) = self.link() {
+            link.recheck();
+        }
     }
 
     /// The connection is gone.

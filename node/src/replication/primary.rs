@@ -11,7 +11,7 @@ use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 
-use super::answer::{Compared, Standing};
+use super::answer::{Compared, Degree, Standing};
 use super::copies::{Copies, PeerCopy, Stage};
 use super::credit::Balance;
 use super::effect::{Effects, REACH_SINCE, Reach};
@@ -19,7 +19,6 @@ use super::feed::Feed;
 use super::history::History;
 use super::link::{Link, Place};
 use super::message::{Body, Message};
-use super::progress::Progress;
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
 use crate::dispatch::blocking::park::Waiter;
@@ -263,9 +262,8 @@ impl Primary {
         let of_now = |copy: &&mut PeerCopy| copy.node == node && copy.proposed == Some(membership_epoch);
         if let Some(copy) = self.copies.iter_mut().find(of_now) {
             copy.proposed = None;
-            copy.is_required = copy.is_holder;
-            if let Some(link) = copy.link() {
-                link.recheck();
+            if !copy.is_holder {
+                copy.release();
             }
         }
         self.thaw();
@@ -284,19 +282,11 @@ impl Primary {
         let Some(copy) = self.copies.iter_mut().find(|copy| copy.node == node) else { return false };
         match &copy.stage {
             Stage::Comparing { link, question } if Arc::ptr_eq(link, on) && *question == answer.question => {
-                let link = Arc::clone(on);
-                let standing = answer.standing.filter(|_| !copy.is_crowded_out());
-                copy.is_new = standing.is_none();
-                if copy.may_wait_for_room() {
-                    // What is there is of no use, and would take the room that it waits for.
-                    let (from, to) = (HashPosition::START.get(), HashPosition::END.get());
-                    let body = Body::Chunk { from, to, services: Vec::new(), bytes: &Rope::new() };
-                    link.append(&Message { partition: answer.partition, era: self.era, body });
+                copy.is_new = answer.standing.is_none();
+                match answer.standing {
+                    Some(standing) => copy.stage = Stage::Behind { link: Arc::clone(on), standing },
+                    None => copy.begin_stream(answer.partition, self.era, on),
                 }
-                copy.stage = match standing {
-                    Some(standing) => Stage::Behind { link, standing },
-                    None => Stage::Streaming { link, progress: Progress::default(), parts: None },
-                };
                 copy.is_required
             }
             Stage::Comparing { link, question } if Arc::ptr_eq(link, on) && *question < answer.question => {
@@ -314,7 +304,7 @@ impl Primary {
     }
 
     /// Sends a copy that is not in step all that it lacks, or, if that is too much or not known, the next chunk of
-    /// a stream. `None` when the copy is not waiting for anything (any more), is asked again since its node is overfull, or
+    /// a stream. `None` when the copy is not waiting for anything (any more), has to look for room from now on, or
     /// when `fits` says no to the bytes of a chunk or part.
     pub fn catch_up(
         &mut self,
@@ -328,18 +318,27 @@ impl Primary {
         let era = self.era;
         let copy = self.copies.iter_mut().find(|copy| copy.node == node)?;
         let link = Arc::clone(copy.link().filter(|link| !link.is_broken())?);
-        if copy.is_catching_up() && !copy.is_new && copy.is_crowded_out() {
-            copy.ask_again(partition, era, history);
-        }
-        if let Stage::Behind { standing, .. } = &mut copy.stage {
-            let mut states = Rope::new();
-            if let Some((body, keys)) = repair(history, keyspace, standing, &mut states) {
-                let place = link.append(&Message { partition, era, body });
-                copy.goes_live(link, place);
-                return Some(Sent { what: Piece::Repair, bytes: states.len(), keys, place });
+        let may_grow = copy.is_required || !link.is_short(Degree::Full);
+        match &mut copy.stage {
+            Stage::Behind { standing, .. } => {
+                let mut states = Rope::new();
+                if let Some((body, keys)) = repair(history, keyspace, standing, &mut states)
+                    && (may_grow || keys == 0)
+                {
+                    let place = link.append(&Message { partition, era, body });
+                    copy.goes_live(link, place);
+                    return Some(Sent { what: Piece::Repair, bytes: states.len(), keys, place });
+                }
+                copy.begin_stream(partition, era, &link);
+                if copy.may_wait_for_room() {
+                    return None;
+                }
             }
-            copy.stage =
-                Stage::Streaming { link: Arc::clone(&link), progress: Progress::default(), parts: None };
+            // It was begun while clients waited for it.
+            Stage::Streaming { .. } if !copy.is_new && !copy.is_required => {
+                copy.ask_again(partition, era, history)
+            }
+            _ => {}
         }
         let Stage::Streaming { progress, parts, .. } = &mut copy.stage else { return None };
         let sent = Feed { link: &link, partition, era, progress, parts, keyspace }.send_next(budget, fits)?;

@@ -7,6 +7,7 @@
 //! A link has one question at a time, and asks when all earlier large messages are applied: the replica judges by what it has.
 
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -62,6 +63,8 @@ struct Verdict {
 pub(super) struct Asker {
     turn: Arc<tokio::sync::Mutex<()>>,
     talk: Mutex<Talk>,
+    /// Writes that are [`Unanswered`].
+    unanswered: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -79,6 +82,30 @@ struct Talk {
 pub struct Promise {
     link: Arc<Link>,
     _turn: OwnedMutexGuard<()>,
+}
+
+/// A write runs although a replica has not said whether it has room. Until this is dropped, that one is sent nothing
+/// that nobody waits for.
+pub struct Unanswered(Arc<Link>);
+
+impl Unanswered {
+    /// One for each link that was asked and has given none of the promises.
+    #[must_use]
+    pub fn among(asked: &[Arc<Link>], promises: &[Promise]) -> Vec<Self> {
+        let owes = |link: &&Arc<Link>| promises.iter().all(|promise| !Arc::ptr_eq(&promise.link, link));
+        asked.iter().filter(owes).map(Self::on).collect()
+    }
+
+    fn on(link: &Arc<Link>) -> Self {
+        link.asker.unanswered.fetch_add(1, Relaxed);
+        Self(Arc::clone(link))
+    }
+}
+
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        self.0.asker.unanswered.fetch_sub(1, Relaxed);
+    }
 }
 
 /// Asks the peers of these links for so long at most; `None` if one has no room. One that does not answer gives no promise.
@@ -142,6 +169,11 @@ impl Asker {
     /// Has a long write to ask? While another one does, the credit may be the room that was made for that.
     pub(super) fn is_needed(&self, is_covered: bool) -> bool {
         self.talk().is_open && (!is_covered || self.turn.try_lock().is_err())
+    }
+
+    /// Is a write [`Unanswered`]?
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.unanswered.load(Relaxed) > 0
     }
 
     /// The body of the frame that is to be written, if there is one.
@@ -306,8 +338,12 @@ mod tests {
     async fn one_that_is_gone_or_silent_does_not_keep_the_next_from_being_asked() {
         let (links, began) = (links([2, 3, 4]), Instant::now());
         links[0].break_off();
-        assert_eq!(tokio::join!(promised(&links), answer(&links[2], true)).0, 1);
+        let (promises, ()) = tokio::join!(ask(&links, DEMAND, PATIENCE), answer(&links[2], true));
         assert_eq!(began.elapsed(), SILENCE);
+        let unanswered = Unanswered::among(&links, &promises.expect("none refuses"));
+        assert_eq!(links.each_ref().map(|link| link.asker.is_unanswered()), [true, true, false]);
+        drop(unanswered);
+        assert!(!links[1].asker.is_unanswered());
     }
 
     #[tokio::test(start_paused = true)]

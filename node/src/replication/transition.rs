@@ -158,10 +158,7 @@ fn keep_known_copies(primary: &mut Primary, row: &Row, view: &View) {
         copy.proposed = copy.proposed.filter(|&epoch| epoch == view.map.membership_epoch);
         copy.is_holder &= is_holder;
         if copy.is_required && !is_holder && copy.proposed.is_none() {
-            copy.is_required = false;
-            if let Some(link) = copy.link() {
-                link.recheck();
-            }
+            copy.release();
         }
         is_kept
     });

@@ -219,6 +219,11 @@ impl Limit {
         self.base.load(Relaxed) + data.max(DATA_MIN) * self.loss.load(Relaxed) / 1024
     }
 
+    /// What the allocator has lost on so much data at the last look, and does not count yet, bytes.
+    fn unlearned(&self, data: u64) -> u64 {
+        data.max(DATA_MIN) * self.waste().saturating_sub(self.loss.load(Relaxed)) / 1024
+    }
+
     /// What counts as used and is kept free for buffers, bytes.
     fn reserved(&self, data: u64, limit: u64) -> u64 {
         reserve(limit).min(beside_max(limit).saturating_sub(self.overhead(data)))

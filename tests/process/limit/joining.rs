@@ -129,18 +129,22 @@ fn writes_that_pile_up_while_a_new_node_stands_still_do_not_fill_it() {
 #[test]
 fn a_replica_that_has_missed_more_than_it_can_hold_waits_for_room_too() {
     let _alone = alone();
-    let cluster = Cluster::start_networked(2, &["--replication", "2", "--rebalance-bytes-per-second", "0"]);
-    let tag = cluster.key_of("tag", 0);
-    let command = format!("SET {{{tag}}}# V");
-    limit(&cluster, 1, "noeviction");
-    write(&cluster, &command, 0..2_000, 100_000);
-    cluster.network().hold_back(b"vvvvvvvv");
-    write(&cluster, &command, 2_000..3_200, 100_000);
-    cluster.network().heal();
-    wait_until_copies_wait(&cluster);
-    assert_within_the_tenth(&cluster, 1);
-    assert_done_with_room(&cluster);
-    assert!(cluster.client(1).figure("used_memory") > 3_200 * 100_000);
+    for (missed, bytes) in [(1_200, 100_000), (2, 64 << 20)] {
+        let cluster =
+            Cluster::start_networked(2, &["--replication", "2", "--rebalance-bytes-per-second", "0"]);
+        let command = format!("SET {{{}}}# V", cluster.key_of("tag", 0));
+        limit(&cluster, 1, "noeviction");
+        write(&cluster, &command, 0..2_000, 100_000);
+        cluster.network().hold_back(b"vvvvvvvv");
+        // It is no holder any more when this is answered.
+        write(&cluster, &command, 0..1, 100_000);
+        write(&cluster, &command, 2_000..2_000 + missed, bytes);
+        cluster.network().heal();
+        wait_until_copies_wait(&cluster);
+        assert_within_the_tenth(&cluster, 1);
+        assert_done_with_room(&cluster);
+        assert!(cluster.client(1).figure("used_memory") as usize > 2_000 * 100_000 + missed * bytes);
+    }
 }
 
 #[test]
