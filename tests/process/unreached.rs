@@ -37,7 +37,7 @@ fn a_replica_that_was_dropped_is_not_waited_for_again_before_it_has_caught_up() 
     write();
     // A cutover would wait for a second, and the next come a quarter of one later.
     let end = Instant::now() + Duration::from_secs(3);
-    let longest = std::iter::repeat_with(write).take_while(|_| Instant::now() < end).max().expect("a write");
+    let longest = std::iter::from_fn(|| (Instant::now() < end).then(&mut write)).max().expect("a write");
     assert!(longest < Duration::from_millis(700), "a write waited {longest:?}");
     cluster.network().heal();
     cluster.wait_ready(PATIENCE);
