@@ -242,8 +242,8 @@ pub async fn run(node: Arc<Node>) {
     allocator::share_gaps();
     let (mut again, mut took) = (Again::new(node.clock().now()), PAUSE);
     loop {
-        node.limit.wasteful().await;
-        let (waste, began) = (node.limit.waste(), node.clock().now());
+        node.limit.overhead.wasteful().await;
+        let (waste, began) = (node.limit.overhead.waste(), node.clock().now());
         // Partitions that leave make new gaps, and their streams need the processor.
         let is_early = !node.is_half_full() && waste <= WASTE_WHILE_MOVING && has_moves(&node);
         if !is_early && again.is_due(began, waste, WASTE_STEP, took) {
@@ -271,7 +271,8 @@ async fn round(node: &Node) {
             let mut cursor = Cursor::START;
             while !step(node, id as PartitionId, &mut cursor, &mut mover) {
                 mover.left = LOOKS;
-                if node.limit.is_awaited() || node.is_half_full() && node.limit.waste() > WASTE_MUCH {
+                if node.limit.is_awaited() || node.is_half_full() && node.limit.overhead.waste() > WASTE_MUCH
+                {
                     tokio::task::yield_now().await;
                 } else {
                     tokio::time::sleep(PAUSE).await;

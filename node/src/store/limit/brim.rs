@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use super::of_buffers;
+use super::overhead::of_buffers;
 use crate::admin::process;
 use crate::env::Tick;
 use crate::node::Node;
@@ -91,8 +91,8 @@ impl Brim {
     /// By how much so many resident bytes are above the limit, as far as waiting can mend it.
     fn over(&self, node: &Node, resident: u64) -> u64 {
         let (data, limit) = (node.store().counted_bytes(), node.live.maxmemory());
-        let taken = node.limit.used(data, limit) + resident;
-        let explained = node.limit.used(data, 0) + self.excused.load(Relaxed);
+        let taken = node.limit.overhead.used(data, limit) + resident;
+        let explained = node.limit.overhead.used(data, 0) + self.excused.load(Relaxed);
         let may_wait = limit > 0 && node.policy().is_some();
         if may_wait { taken.saturating_sub(explained).saturating_sub(limit) } else { 0 }
     }

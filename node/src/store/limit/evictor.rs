@@ -159,7 +159,7 @@ impl Evictor {
             looks += 1 + visit.keys + visit.evicted * LOOKS_PER_EVICTION;
             if let Some(rounds) = &mut self.rounds {
                 let left = (visit.bytes as u64).saturating_sub(bytes);
-                rounds.may_go += node.limit.freed_by(left, node.store().counted_bytes());
+                rounds.may_go += node.limit.overhead.freed_by(left, node.store().counted_bytes());
                 rounds.freed += bytes;
                 if self.hand.is_at_start() {
                     rounds.pass(node.store().len(), excess);

@@ -96,7 +96,7 @@ impl Here {
     /// Whether there is room for a write of so many bytes, with which so many are too many: makes some, for a bounded time.
     pub(super) fn room(&self, node: &Node, policy: Policy, bytes: usize, excess: Excess) -> Room {
         // Nothing that may go could make up for it.
-        if node.limit.used(0, excess.limit) + bytes as u64 > excess.limit {
+        if node.limit.overhead.used(0, excess.limit) + bytes as u64 > excess.limit {
             return Room::None(OUT_OF_MEMORY);
         }
         let mut work = match self.work.try_lock() {

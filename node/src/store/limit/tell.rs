@@ -5,7 +5,7 @@
 
 use korum_protocol::id::NodeId;
 
-use super::of_buffers;
+use super::overhead::of_buffers;
 use crate::node::Node;
 use crate::replication::answer::{Degree, Shortage};
 
@@ -29,8 +29,11 @@ impl Node {
         let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
         let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
         // Where no key may go, nothing makes up for a loss that counts only some seconds later.
-        let unlearned =
-            if self.policy().is_none() { self.limit.unlearned(self.store().counted_bytes()) } else { 0 };
+        let unlearned = if self.policy().is_none() {
+            self.limit.overhead.unlearned(self.store().counted_bytes())
+        } else {
+            0
+        };
         let degree = if self.passes(FULL_TENTHS, unlearned as usize) {
             if self.is_overfull() { Degree::Overfull } else { Degree::Full }
         } else if excess.is_pressing() || self.limit.is_awaited() {

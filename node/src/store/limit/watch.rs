@@ -2,7 +2,7 @@
 //!
 //! For: how often, and what follows from them: what data loses to the allocator, and having it give back what is free.
 //! Also when `shares` are found anew.
-//! Not here: how that counts (`limit`), pages that are nearly free (`gather`).
+//! Not here: how that counts (`overhead`), pages that are nearly free (`gather`).
 //!
 //! A client that writes a gigabyte in a second writes ten megabytes between two looks. So they are frequent where there is
 //! little room left, or soon will be.
@@ -12,10 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use super::Excess;
 use super::again::Again;
+use super::overhead::DATA_MIN;
 use super::pages::LargePages;
 use super::shares::Shares;
-use super::{DATA_MIN, Excess, LOOKS, beside_max, reserve};
 use crate::admin::process;
 use crate::env::Tick;
 use crate::net::hoard::Hoard;
@@ -96,7 +97,7 @@ impl Watch {
             hoard: Hoard::default(),
             held: 0,
             beside_long: 0,
-            losses: VecDeque::with_capacity(LOOKS),
+            losses: VecDeque::new(),
             tidy: Again::new(now),
             pages: LargePages::default(),
             weighed: Tick::default(),
@@ -111,8 +112,8 @@ impl Watch {
         if std::mem::replace(&mut self.limit, limit) != limit {
             warn_if_too_small(node, limit);
         }
-        let taken =
-            resident.saturating_sub(self.held) + node.limit.reserved(node.store().counted_bytes(), limit);
+        let taken = resident.saturating_sub(self.held)
+            + node.limit.overhead.reserved(node.store().counted_bytes(), limit);
         node.limit.brim.note(node, resident, now);
         node.limit.swell.note(taken, limit, now);
         if node.limit.ration.renew(taken, limit, now) {
@@ -134,23 +135,23 @@ impl Watch {
     fn count(&mut self, node: &Node, resident: u64, now: Tick, is_swollen: bool) {
         let data = node.store().counted_bytes();
         // What clients and links hold is none of data's, and pushes none out.
-        let unexplained = resident.saturating_sub(node.limit.used(data, 0));
+        let unexplained = resident.saturating_sub(node.limit.overhead.used(data, 0));
         // Large values that wait are shared with the store.
         let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
         node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
         let buffers = (self.held + node.limit.arrived.load(Relaxed)).min(unexplained);
         // Moving short allocations does nothing about what is kept for long ones.
-        node.limit.note_waste((resident - buffers).saturating_sub(allocator::kept_bytes()), data);
+        node.limit.overhead.note_waste((resident - buffers).saturating_sub(allocator::kept_bytes()), data);
         if buffers <= data.max(DATA_MIN) / HELD_PART {
-            node.limit.learn(resident - buffers, data, &mut self.losses);
+            node.limit.overhead.learn(resident - buffers, data, &mut self.losses);
         }
         let limit = node.live.maxmemory();
         self.pages.follow(data, allocator::long_bytes(), resident, limit);
-        let ceiling = self.long_ceiling(resident + node.limit.reserved(data, limit), limit);
+        let ceiling = self.long_ceiling(resident + node.limit.overhead.reserved(data, limit), limit);
         allocator::keep_within(if is_swollen { 0 } else { ceiling });
         allocator::give_back();
-        let over = resident.saturating_sub(self.held + node.limit.base.load(Relaxed) + data);
+        let over = resident.saturating_sub(self.held + node.limit.overhead.base() + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
         // It takes up to a millisecond for each GiB of data.
         let pause = if is_swollen { LOOK_NEAR } else { LOOK } * (1 + (data >> 30) as u32);
@@ -190,11 +191,10 @@ impl Watch {
 }
 
 fn warn_if_too_small(node: &Node, limit: u64) {
-    let own = node.limit.base.load(Relaxed);
-    if limit > 0 && own + reserve(limit) > beside_max(limit) {
+    if limit > 0 && node.limit.overhead.outgrows(limit) {
         tracing::warn!(
             maxmemory = limit,
-            own,
+            own = node.limit.overhead.base(),
             "maxmemory is too small for what the node needs itself, so more will be resident; give it 64mb at least"
         );
     }
