@@ -134,7 +134,9 @@ fn heartbeat(shared: &Shared, beat: &Heartbeat) -> HeartbeatReply {
     let current = leading.grants.leading().is_some_and(|(known, _)| known == term);
     let Some(view) = shared.view().filter(|_| current && leading.grants.is_confirmed(&shared.timing, now))
     else {
-        if current {
+        // A run that is far ahead of the map would make all before it look ended.
+        let known = shared.view().and_then(|view| Some(view.map.nodes.get(&beat.node)?.incarnation.0));
+        if current && known.is_none_or(|known| beat.incarnation.0.saturating_sub(known) <= 1) {
             leading.watch.heard(beat.node, beat.incarnation, beat.epoch, now);
         }
         return HeartbeatReply::NotConfirmed;

@@ -27,6 +27,8 @@ const GAP: Duration = Duration::from_millis(10);
 const REGISTER: Duration = Duration::from_secs(3);
 /// Heartbeats in vain before the other nodes are asked who leads.
 const LOST_AFTER: u32 = 3;
+/// The latest run that a leader is believed to know: counting on from it never ends.
+const INCARNATION_MAX: Incarnation = Incarnation(1 << 62);
 
 /// Heartbeats for ever.
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -143,6 +145,10 @@ async fn beat(shared: &Arc<Shared>) -> Outcome {
             // Whoever Raft names now may be the better one.
             *lock(&shared.hint) = None;
             sleep(GAP).await;
+            Outcome::Unheard
+        }
+        HeartbeatReply::MarkedDown { known } if known > INCARNATION_MAX.max(incarnation) => {
+            tracing::warn!(%known, "the leader names a run of this node that cannot have been");
             Outcome::Unheard
         }
         HeartbeatReply::MarkedDown { known } => {

@@ -105,6 +105,8 @@ impl Stream {
             StreamChange::Delete { ids } => ids.iter().for_each(|id| self.delete(id)),
             StreamChange::Trim(trimmed) => self.trim(trimmed),
             StreamChange::SetAccounts { last_id, max_deleted, entries_added } => {
+                // Whatever a peer says: no node would take a copy with an entry behind its last id.
+                let last_id = last_id.max(self.top_id());
                 (self.last_id, self.max_deleted, self.entries_added) = (last_id, max_deleted, entries_added);
             }
             StreamChange::SetGroup { group, last_id, entries_read } => {

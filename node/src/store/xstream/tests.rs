@@ -259,3 +259,12 @@ fn a_block_takes_a_hundred_entries_and_names_of_fields_once() {
     assert_eq!(stream.blocks(), 10);
     assert!(stream.heap_bytes() < 1000 * 11, "{}", stream.heap_bytes());
 }
+
+#[test]
+fn the_last_id_is_never_set_before_the_last_entry() {
+    let (mut stream, top) = (Stream::default(), StreamId::new(5, 1));
+    add(&mut stream, top, &[(b"a".to_vec(), b"b".to_vec())]);
+    let earlier = StreamId::new(4, 1);
+    stream.apply(&StreamChange::SetAccounts { last_id: earlier, max_deleted: earlier, entries_added: 1 });
+    assert_eq!(stream.last_id(), top);
+}
