@@ -3,14 +3,13 @@
 //! For: reading the arguments and running the script; what nodes ask each other of scripts.
 //! Not here: the interpreter (`script`), where a script runs (`dispatch::scripts`).
 
-use bytes::Bytes;
 use korum_protocol::command::CommandId;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::args::{NOT_AN_INTEGER, integer};
 use super::{Call, SYNTAX_ERROR};
-use crate::script::cache::parse_hex;
+use crate::script::cache::{digest_again, parse_hex};
 use crate::script::{Scripts, digest, vm};
 
 /// The answer to a digest that nobody knows.
@@ -64,18 +63,17 @@ pub fn nested(call: &mut Call<'_>, id: CommandId) {
         Ok(count) => count,
         Err(text) => return call.reply.error(text),
     };
+    let found;
     let (digest, source) = if is_known {
-        let found = parse_hex(&args[1]).and_then(|digest| Some((digest, call.scripts.get(&digest)?)));
-        match found {
-            Some(found) => found,
-            None => return call.reply.error(NO_SCRIPT),
-        }
+        found = parse_hex(&args[1]).and_then(|digest| Some((digest, call.scripts.get(&digest)?)));
+        let Some((digest, source)) = &found else { return call.reply.error(NO_SCRIPT) };
+        (*digest, &source[..])
     } else {
-        (digest(&args[1]), Bytes::copy_from_slice(&args[1]))
+        (digest_again(&args[1]), &args[1])
     };
     let (keys, arguments) = (args.part(3, 3 + count), args.tail(3 + count));
     let slot = keys.get(0).map(slot_of);
-    vm::run(call, &vm::Script { digest, source: &source, keys, arguments, slot, reads_only });
+    vm::run(call, &vm::Script { digest, source, keys, arguments, slot, reads_only });
 }
 
 /// `KORUM SCRIPT GET digest | EXISTS digest … | LOAD script | FLUSH`: what nodes ask each other. `DOUBT`: what is known

@@ -29,7 +29,7 @@ use crate::command::subcommand;
 use crate::command::unit::put_request;
 use crate::env::random::random;
 use crate::node::Node;
-use crate::script::cache::{Kind, SCRIPT_BYTES_MAX, hex_digits, parse_hex};
+use crate::script::cache::{Kind, SCRIPT_BYTES_MAX, digest_again, hex_digits, parse_hex};
 use crate::script::{Digest, digest, vm};
 
 /// How long another node may take to say what it knows.
@@ -148,7 +148,11 @@ fn new_source<'a>(id: CommandId, args: &Args<'a>) -> Result<Option<(Digest, &'a 
         return Ok(None);
     }
     let source = args.get(1).unwrap_or_default();
-    if source.len() > SCRIPT_BYTES_MAX { Err(TOO_LONG.into()) } else { Ok(Some((digest(source), source))) }
+    if source.len() > SCRIPT_BYTES_MAX {
+        Err(TOO_LONG.into())
+    } else {
+        Ok(Some((digest_again(source), source)))
+    }
 }
 
 /// A command that names a script by its digest, as one that brings it along: what it is then, its name and the script.

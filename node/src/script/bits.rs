@@ -2,7 +2,7 @@
 //!
 //! For: numbers as 32 bits with a sign, whatever they are; the rest is a line each.
 
-use mlua::{Lua, MultiValue, Table};
+use mlua::{Lua, MultiValue, Table, Value};
 
 use super::{collector, raise};
 
@@ -71,6 +71,9 @@ fn answer(lua: &Lua, result: Option<i32>) -> mlua::Result<f64> {
 
 /// An argument, modulo 2^32, rounded to even: the low bits of a sum that leaves no room for a fraction.
 fn number(lua: &Lua, words: &MultiValue, at: usize) -> Option<i32> {
-    let number = lua.coerce_number(words.get(at)?.clone()).ok().flatten()?;
+    let number = match words.get(at)? {
+        Value::Integer(number) => *number as f64,
+        other => lua.coerce_number(other.clone()).ok().flatten()?,
+    };
     Some(((number + 6_755_399_441_055_744.0).to_bits() as u32).cast_signed())
 }

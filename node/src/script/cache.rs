@@ -4,6 +4,7 @@
 //! Not here: compiled scripts, which each thread keeps for itself (`vm`), other nodes (`dispatch::scripts`), which
 //! functions there are (`functions`).
 
+use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -47,6 +48,9 @@ const THREADS: usize = 64;
 
 /// Scripts that a thread finds without asking where all are kept: more than frameworks have.
 const USED_MAX: usize = 256;
+/// Sources whose digests a thread remembers, and the bytes of each.
+const SEEN_MAX: usize = 8;
+const SEEN_BYTES_MAX: usize = 48 << 10;
 
 /// Arguments of a running function that are shown, and bytes of each.
 const SHOWN_ARGUMENTS: usize = 32;
@@ -59,6 +63,27 @@ pub type Digest = [u8; 20];
 #[must_use]
 pub fn digest(source: &[u8]) -> Digest {
     Sha1::digest(source).into()
+}
+
+/// The same for one that is likely to come again, as those of `EVAL` and of transactions do: comparing it with one that this
+/// thread has seen is far quicker than hashing it.
+#[must_use]
+pub fn digest_again(source: &[u8]) -> Digest {
+    thread_local! {
+        /// The latest first.
+        static SEEN: RefCell<VecDeque<(Box<[u8]>, Digest)>> = const { RefCell::new(VecDeque::new()) };
+    }
+    if source.len() > SEEN_BYTES_MAX {
+        return digest(source);
+    }
+    SEEN.with_borrow_mut(|seen| {
+        if let Some((_, known)) = seen.iter().find(|(other, _)| **other == *source) {
+            return *known;
+        }
+        seen.truncate(SEEN_MAX - 1);
+        seen.push_front((source.into(), digest(source)));
+        seen[0].1
+    })
 }
 
 /// A digest as 40 hexadecimal digits.
@@ -367,6 +392,14 @@ fn forget_used(threads: &[OfThread]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_digest_is_the_same_whatever_was_seen_before() {
+        for number in (0..3 * SEEN_MAX).flat_map(|number| [number, number / 2]) {
+            let source = format!("return {number}");
+            assert_eq!(digest_again(source.as_bytes()), digest(source.as_bytes()));
+        }
+    }
 
     #[test]
     fn scripts_are_found_by_their_digests_in_any_case() {

@@ -17,10 +17,10 @@
 use korum_protocol::resp::{Reply, ReplyWriter, integer};
 use korum_protocol::rope::{HELD_BYTES_MIN, Mark};
 
-use mlua::{Lua, MultiValue, Table, Value};
+use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
 
+use super::ceiling::VALUE_BYTES;
 use super::format::general;
-use super::vm::make;
 
 /// Bytes of the reply of a script.
 const REPLY_BYTES_MAX: usize = 128 << 20;
@@ -29,10 +29,13 @@ const DEPTH_MAX: usize = 100;
 
 /// Values of a reply between two questions whether to go on.
 const VALUES: usize = 4096;
-/// What a value of a reply takes beside its bytes: decoded, and in a table.
-const VALUE_BYTES: usize = 96;
+/// A reply takes at most so many times its length in an interpreter: none of its values is shorter than three bytes.
+pub const REPLY_TIMES: usize = VALUE_BYTES / 3;
 /// The longest text of a number.
 const NUMBER_BYTES: usize = 24;
+
+/// As what a value is read that does not matter: any is true or false, and mlua holds nothing for that.
+pub type Unheld = bool;
 
 /// What values take at most as texts, bytes.
 #[must_use]
@@ -65,11 +68,7 @@ enum Ended {
 /// When there is no memory for it.
 pub fn to_lua(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
     let text = |bytes: &[u8]| lua.create_string(bytes).map(Value::String);
-    let field = |name: &str, value: Value| {
-        let table = lua.create_table_with_capacity(0, 1)?;
-        table.raw_set(name, value)?;
-        Ok(Value::Table(table))
-    };
+    let field = |name: &str, value: Value| field(lua, name, value);
     match reply {
         Reply::Simple(bytes) => field("ok", text(bytes)?),
         Reply::Error(bytes) => field("err", text(bytes)?),
@@ -109,18 +108,59 @@ pub fn to_lua(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
     }
 }
 
-/// The same for an encoded reply that is a number, `OK` or a bulk string, as most are, without decoding it first; else `None`.
-pub fn scalar_to_lua(lua: &Lua, reply: &[u8]) -> Option<mlua::Result<Value>> {
-    match reply.strip_suffix(b"\r\n")?.split_first()? {
-        (b':', digits) => Some(Ok(Value::Number(integer(digits)? as f64))),
-        (b'+', b"OK") => Some(make(lua, 0, || to_lua(lua, &Reply::Simple("OK".into()), false))),
-        (b'$', b"-1") => Some(Ok(Value::Boolean(false))),
-        (b'$', rest) => {
-            let start = rest.iter().position(|&byte| byte == b'\n')? + 1;
-            Some(make(lua, reply.len(), || lua.create_string(&rest[start..]).map(Value::String)))
+/// The same for the encoded reply at the front of `input`, which it leaves behind that, without decoding it first. `None` for
+/// an error, and for what only RESP3 has.
+///
+/// # Errors
+/// When there is no memory for it.
+pub fn plain_to_lua(lua: &Lua, input: &mut &[u8]) -> mlua::Result<Option<Value>> {
+    Ok(Some(match Plain::read(input) {
+        None => return Ok(None),
+        Some(Plain::Null) => Value::Boolean(false),
+        Some(Plain::Integer(number)) => Value::Number(number as f64),
+        Some(Plain::Bulk(text)) => Value::String(lua.create_string(text)?),
+        Some(Plain::Simple(text)) => field(lua, "ok", LuaString::wrap(text))?,
+        Some(Plain::Array(length)) => {
+            let table = lua.create_table_with_capacity(length, 0)?;
+            for at in 1..=length {
+                let Some(value) = plain_to_lua(lua, input)? else { return Ok(None) };
+                table.raw_set(at, value)?;
+            }
+            Value::Table(table)
         }
-        _ => None,
+    }))
+}
+
+/// A reply of RESP2 that is no error; of an array, its length.
+enum Plain<'r> {
+    Null,
+    Integer(i64),
+    Simple(&'r [u8]),
+    Bulk(&'r [u8]),
+    Array(usize),
+}
+
+impl<'r> Plain<'r> {
+    fn read(input: &mut &'r [u8]) -> Option<Self> {
+        let end = input.iter().position(|&byte| byte == b'\r')?;
+        let mut line = |length: usize| Some(&input.split_off(..length + 2)?[..length]);
+        let length = |digits| usize::try_from(integer(digits)?).ok();
+        Some(match line(end)?.split_first()? {
+            (b'$' | b'*', b"-1") => Self::Null,
+            (b':', digits) => Self::Integer(integer(digits)?),
+            (b'+', text) => Self::Simple(text),
+            (b'$', digits) => Self::Bulk(line(length(digits)?)?),
+            (b'*', digits) => Self::Array(length(digits)?),
+            _ => return None,
+        })
     }
+}
+
+/// A table of one field.
+fn field(lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<Value> {
+    let table = lua.create_table_with_capacity(0, 1)?;
+    table.raw_set(name, value)?;
+    Ok(Value::Table(table))
 }
 
 /// The error reply of a command as a value.
@@ -128,9 +168,7 @@ pub fn scalar_to_lua(lua: &Lua, reply: &[u8]) -> Option<mlua::Result<Value>> {
 /// # Errors
 /// When there is no memory for it.
 pub fn error(lua: &Lua, text: &str) -> mlua::Result<Value> {
-    let table = lua.create_table_with_capacity(0, 1)?;
-    table.raw_set("err", text)?;
-    Ok(Value::Table(table))
+    field(lua, "err", text)
 }
 
 /// Writes the value of a script as its reply; an error instead, if values are left behind `longest` bytes. Every so many values it is
@@ -213,7 +251,7 @@ fn write_table(
         return Ok(());
     }
     if let Value::Table(map) = get("map") {
-        reply.map(map.pairs::<Value, Value>().count());
+        reply.map(map.pairs::<Unheld, Unheld>().count());
         for pair in map.pairs::<Value, Value>() {
             let (key, value) = pair.map_err(|_| Ended::TooLarge)?;
             write(&key, form, reply, depth)?;
@@ -222,7 +260,7 @@ fn write_table(
         return Ok(());
     }
     if let Value::Table(set) = get("set") {
-        reply.set(set.pairs::<Value, Value>().count());
+        reply.set(set.pairs::<Unheld, Unheld>().count());
         for pair in set.pairs::<Value, Value>() {
             write(&pair.map_err(|_| Ended::TooLarge)?.0, form, reply, depth)?;
         }
@@ -233,7 +271,7 @@ fn write_table(
         return Ok(());
     }
     if let Value::Table(verbatim) = get("verbatim_string") {
-        let part = |name: &str| verbatim.raw_get::<mlua::LuaString>(name).ok();
+        let part = |name: &str| verbatim.raw_get::<LuaString>(name).ok();
         if let (Some(format), Some(text)) = (part("format"), part("string")) {
             let mut letters = format.to_string_lossy();
             letters.truncate(letters.floor_char_boundary(3));
@@ -242,7 +280,7 @@ fn write_table(
         }
     }
     let element = |at: usize| table.raw_get::<Value>(at).unwrap_or(Value::Nil);
-    let count = (1..).take_while(|&at| !element(at).is_nil()).count();
+    let count = table.sequence_values::<Unheld>().count();
     reply.array(count);
     (1..=count).try_for_each(|at| write(&element(at), form, reply, depth))
 }

@@ -20,10 +20,10 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::{Lua, MultiValue, Value};
 use smallvec::SmallVec;
 
-use super::convert::{bytes_in_lua, bytes_of, scalar_to_lua, to_lua};
+use super::ceiling::make;
+use super::convert::{REPLY_TIMES, bytes_in_lua, bytes_of, plain_to_lua, to_lua};
 use super::format::general;
 use super::invoke::Host;
-use super::vm::make;
 use super::watch::Watch;
 use crate::acl::log::Denied;
 use crate::command::growth::{growth, may_grow};
@@ -171,12 +171,16 @@ impl Host for Commands<'_, '_> {
         if self.call.leeway.is_some() {
             self.ask(lua, size, bytes_in_lua(out))?;
         }
-        if let Some(value) = scalar_to_lua(lua, out) {
-            return value.map(Ok);
+        let bytes_max = size.saturating_mul(REPLY_TIMES);
+        // An array of RESP3 may have other kinds anywhere, and would be made twice.
+        if !(is_resp3 && out.starts_with(b"*"))
+            && let Some(value) = make(lua, bytes_max, || plain_to_lua(lua, &mut &out[..]))?
+        {
+            return Ok(Ok(value));
         }
         Ok(match ReplyDecoder::new().decode(&mut std::mem::take(out)) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
-            Ok(Some(reply)) => Ok(make(lua, size, || to_lua(lua, &reply, is_resp3))?),
+            Ok(Some(reply)) => Ok(make(lua, bytes_max, || to_lua(lua, &reply, is_resp3))?),
             Ok(None) | Err(_) => Err("ERR the reply is too large for a script".to_owned()),
         })
     }

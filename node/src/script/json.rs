@@ -1,12 +1,15 @@
 //! `cjson`: JSON for scripts, with the rules and the errors of lua-cjson.
 //!
-//! For: encoding values and decoding texts, both bounded in depth, without taking stack for it.
+//! For: encoding values and decoding texts, both bounded in depth.
 //! Not here: settings of the library: they are what they are.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 
-use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
+use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
+use super::ceiling::{self, VALUE_BYTES};
+use super::convert::Unheld;
 use super::format::general;
 use super::invoke::room_for_text;
 use super::watch::Watch;
@@ -19,18 +22,20 @@ const SPARSE_SAFE: usize = 10;
 const SPARSE_RATIO: usize = 2;
 /// Bytes of an encoded text.
 const TEXT_BYTES_MAX: usize = 64 << 20;
+/// Room that it has at first, bytes.
+const FIRST_BYTES: usize = 256;
 /// Values between two looks at the clock.
 const VALUES: usize = 4096;
 
 /// `encode` and `decode`.
 pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    let (next, watched) = (lua.globals().get::<Function>("next")?, Rc::clone(watch));
+    let watched = Rc::clone(watch);
     let encoder = move |lua: &Lua, words: MultiValue| {
         let value = only(lua, words)?;
-        let mut encoder = Encoder { lua, watch: &watched, next: &next, out: Vec::new(), values: 0 };
-        encoder.encode(value)?;
-        lua.create_string(&encoder.out)
+        let mut encoder = Encoder { lua, watch: &watched, out: Vec::with_capacity(FIRST_BYTES), values: 0 };
+        encoder.encode(&value, 0)?;
+        ceiling::string(lua, &encoder.out)
     };
     table.raw_set("encode", collector::function(lua, encoder)?)?;
     let watched = Rc::clone(watch);
@@ -45,7 +50,9 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
             }
         };
         let bytes = text.as_bytes();
-        let decoded = Decoder { lua, watch: &watched, text: &bytes, at: 0, values: 0 }.document()?;
+        let mut decoder = Decoder { lua, watch: &watched, text: &bytes, at: 0, values: 0 };
+        // A value takes two bytes of a text at least.
+        let decoded = ceiling::make(lua, bytes.len() * VALUE_BYTES / 2, || decoder.document())?;
         decoded.map_err(|problem| raise::at(lua, problem))
     };
     table.raw_set("decode", collector::function(lua, decoder)?)?;
@@ -63,57 +70,38 @@ fn only(lua: &Lua, mut words: MultiValue) -> mlua::Result<Value> {
 struct Encoder<'l> {
     lua: &'l Lua,
     watch: &'l Watch,
-    /// Lua's `next`.
-    next: &'l Function,
     out: Vec<u8>,
     values: usize,
 }
 
-/// A table that is being encoded.
-enum Open {
-    Array { table: Table, at: usize, length: usize },
-    Object { table: Table, last: Value },
-}
-
 impl Encoder<'_> {
-    fn encode(&mut self, value: Value) -> mlua::Result<()> {
-        let mut open: Vec<Open> = Vec::new();
-        self.begin(value, &mut open)?;
-        while let Some(mut top) = open.pop() {
-            let value = match &mut top {
-                Open::Array { at, length, .. } if at == length => {
-                    self.out.push(b']');
-                    continue;
-                }
-                Open::Array { table, at, .. } => {
-                    if *at > 0 {
-                        self.out.push(b',');
-                    }
-                    *at += 1;
-                    table.raw_get(*at)?
-                }
-                Open::Object { table, last } => {
-                    let pair = self.next.call::<(Value, Value)>((&*table, &*last))?;
-                    if pair.0.is_nil() {
-                        self.out.push(b'}');
-                        continue;
-                    }
-                    if !last.is_nil() {
-                        self.out.push(b',');
-                    }
-                    self.key(&pair.0)?;
-                    *last = pair.0;
-                    pair.1
-                }
-            };
-            open.push(top);
-            self.begin(value, &mut open)?;
+    /// A value that stands in so many tables.
+    fn encode(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
+        self.look()?;
+        let Value::Table(table) = value else { return self.scalar(value) };
+        if let Some(length) = self.array_length(table, depth + 1)? {
+            for at in 1..=length {
+                self.out.push(if at == 1 { b'[' } else { b',' });
+                self.encode(&table.raw_get(at)?, depth + 1)?;
+            }
+            self.out.push(b']');
+            return Ok(());
         }
+        self.out.push(b'{');
+        for (at, pair) in table.pairs().enumerate() {
+            let (key, value) = pair?;
+            if at > 0 {
+                self.out.push(b',');
+            }
+            self.key(&key)?;
+            self.encode(&value, depth + 1)?;
+        }
+        self.out.push(b'}');
         Ok(())
     }
 
-    /// Encodes a value that is no table, or opens one.
-    fn begin(&mut self, value: Value, open: &mut Vec<Open>) -> mlua::Result<()> {
+    /// May another value be encoded?
+    fn look(&mut self) -> mlua::Result<()> {
         self.values += 1;
         if self.values.is_multiple_of(VALUES) {
             self.watch.look(self.lua)?;
@@ -122,8 +110,12 @@ impl Encoder<'_> {
         if self.out.len() > TEXT_BYTES_MAX {
             return Err(raise::at(self.lua, "Cannot serialise: the text is too long"));
         }
+        Ok(())
+    }
+
+    fn scalar(&mut self, value: &Value) -> mlua::Result<()> {
         let out = &mut self.out;
-        match value {
+        match *value {
             Value::Nil => out.extend_from_slice(b"null"),
             Value::LightUserData(pointer) if pointer.0.is_null() => out.extend_from_slice(b"null"),
             Value::Boolean(value) => out.extend_from_slice(if value { b"true" } else { b"false" }),
@@ -132,26 +124,9 @@ impl Encoder<'_> {
                 return Err(raise::at(self.lua, "Cannot serialise number: must not be NaN or Inf"));
             }
             Value::Number(number) => out.extend_from_slice(general(number, 14).as_bytes()),
-            Value::String(text) => encode_string(&text.as_bytes(), out),
-            Value::Table(table) => {
-                let depth = open.len() + 1;
-                if depth > DEPTH_MAX {
-                    let text = format!("Cannot serialise, excessive nesting ({depth})");
-                    return Err(raise::at(self.lua, text));
-                }
-                match array_length(&table).map_err(|problem| raise::at(self.lua, problem))? {
-                    Some(length) => {
-                        out.push(b'[');
-                        open.push(Open::Array { table, at: 0, length });
-                    }
-                    None => {
-                        out.push(b'{');
-                        open.push(Open::Object { table, last: Value::Nil });
-                    }
-                }
-            }
-            other => {
-                let text = format!("Cannot serialise {}: type not supported", other.type_name());
+            Value::String(ref text) => encode_string(&text.as_bytes(), out),
+            _ => {
+                let text = format!("Cannot serialise {}: type not supported", value.type_name());
                 return Err(raise::at(self.lua, text));
             }
         }
@@ -175,25 +150,22 @@ impl Encoder<'_> {
         self.out.push(b':');
         Ok(())
     }
-}
 
-/// The length of a table whose keys are all positive whole numbers; `None` for any other, and for an empty one.
-fn array_length(table: &Table) -> Result<Option<usize>, String> {
-    let (mut most, mut count) = (0, 0);
-    for pair in table.pairs::<Value, Value>() {
-        let (key, _) = pair.map_err(|error| error.to_string())?;
-        match key {
-            Value::Integer(number) if number > 0 => {
-                most = most.max(number as usize);
-                count += 1;
-            }
-            _ => return Ok(None),
+    /// The length of a table whose keys are all positive whole numbers; `None` for any other, and for an empty one.
+    fn array_length(&self, table: &Table, depth: usize) -> mlua::Result<Option<usize>> {
+        if depth > DEPTH_MAX {
+            return Err(raise::at(self.lua, format!("Cannot serialise, excessive nesting ({depth})")));
         }
+        let (mut most, mut count) = (0, 0);
+        for pair in table.pairs::<Value, Unheld>() {
+            let Value::Integer(number @ 1..) = pair?.0 else { return Ok(None) };
+            (most, count) = (most.max(number as usize), count + 1);
+        }
+        if most > SPARSE_SAFE && most > count * SPARSE_RATIO {
+            return Err(raise::at(self.lua, "Cannot serialise table: excessively sparse array"));
+        }
+        Ok((most > 0).then_some(most))
     }
-    if most > SPARSE_SAFE && most > count * SPARSE_RATIO {
-        return Err("Cannot serialise table: excessively sparse array".to_owned());
-    }
-    Ok((most > 0).then_some(most))
 }
 
 fn encode_string(text: &[u8], out: &mut Vec<u8>) {
@@ -227,19 +199,19 @@ fn starts_with(text: &[u8], word: &[u8]) -> bool {
 }
 
 /// What stands next in a text.
-enum Token {
+enum Token<'t> {
     Open(u8),
     Close(u8),
     Comma,
     Colon,
-    Text(Vec<u8>),
+    Text(Cow<'t, [u8]>),
     Number(f64),
     Word(Value),
     End,
     Invalid(&'static str),
 }
 
-impl Token {
+impl Token<'_> {
     fn name(&self) -> &'static str {
         match self {
             Self::Open(b'{') => "T_OBJ_BEGIN",
@@ -267,7 +239,7 @@ enum Unfinished {
     Object { table: Table, key: LuaString },
 }
 
-impl Decoder<'_, '_> {
+impl<'t> Decoder<'_, 't> {
     fn document(&mut self) -> Decoded {
         let mut open: Vec<Unfinished> = Vec::new();
         let (mut token, mut at) = self.token();
@@ -352,7 +324,7 @@ impl Decoder<'_, '_> {
     }
 
     /// A key, whose token was just read, and the colon behind it.
-    fn key(&mut self, token: Token, at: usize) -> mlua::Result<Result<LuaString, String>> {
+    fn key(&mut self, token: Token<'t>, at: usize) -> mlua::Result<Result<LuaString, String>> {
         let Token::Text(key) = token else { return Ok(Err(expected("object key string", &token, at))) };
         let key = self.lua.create_string(key)?;
         let (colon, place) = self.token();
@@ -360,7 +332,7 @@ impl Decoder<'_, '_> {
     }
 
     /// The next token, and where it stands, counted from 1.
-    fn token(&mut self) -> (Token, usize) {
+    fn token(&mut self) -> (Token<'t>, usize) {
         while self.text.get(self.at).is_some_and(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
         }
@@ -379,7 +351,7 @@ impl Decoder<'_, '_> {
         (token, place)
     }
 
-    fn word(&mut self) -> Token {
+    fn word(&mut self) -> Token<'t> {
         let rest = &self.text[self.at - 1..];
         let words = [("true", Value::Boolean(true)), ("false", Value::Boolean(false)), ("null", Value::NULL)];
         for (word, value) in words {
@@ -395,7 +367,7 @@ impl Decoder<'_, '_> {
     }
 
     /// As C reads a number: lua-cjson takes also what JSON does not know.
-    fn number(&mut self) -> Token {
+    fn number(&mut self) -> Token<'t> {
         let start = self.at - 1;
         let is_signed = matches!(self.text[start], b'-' | b'+');
         let rest = &self.text[start + usize::from(is_signed)..];
@@ -418,15 +390,22 @@ impl Decoder<'_, '_> {
         number.map_or(Token::Invalid("invalid number"), Token::Number)
     }
 
-    fn string(&mut self) -> Token {
-        let mut out = Vec::new();
+    fn string(&mut self) -> Token<'t> {
+        let rest = &self.text[self.at..];
+        let plain = &rest[..memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len())];
+        self.at += plain.len();
+        if rest.get(plain.len()) == Some(&b'"') {
+            self.at += 1;
+            return Token::Text(plain.into());
+        }
+        let mut out = plain.to_vec();
         loop {
             let Some(&byte) = self.text.get(self.at) else {
                 return Token::Invalid("unexpected end of string");
             };
             self.at += 1;
             match byte {
-                b'"' => return Token::Text(out),
+                b'"' => return Token::Text(out.into()),
                 b'\\' => {
                     let Some(&escape) = self.text.get(self.at) else {
                         return Token::Invalid("unexpected end of string");
@@ -473,6 +452,6 @@ impl Decoder<'_, '_> {
     }
 }
 
-fn expected(what: &str, found: &Token, at: usize) -> String {
+fn expected(what: &str, found: &Token<'_>, at: usize) -> String {
     format!("Expected {what} but found {} at character {at}", found.name())
 }

@@ -17,7 +17,9 @@ fn eval(bench: &mut Bench, source: &str) -> String {
     String::from_utf8_lossy(&bench.run(&[b"eval", source.as_bytes(), b"1", b"k"])).replace("\r\n", "|")
 }
 
-const GROWING: [&str; 8] = [
+const GROWING: [&str; 10] = [
+    "local t, s = {}, '[' .. ('[],'):rep(1e3) .. '1]' for i = 1, 50 do t[i] = cjson.decode(s) end",
+    r"local t, s = {}, '\220\4\0' .. ('\144'):rep(1024) for i = 1, 50 do t[i] = cmsgpack.unpack(s) end",
     "local t, s = {}, string.rep('v', 1e4) for i = 1, 200 do t[i] = s end struct.pack(('c0'):rep(200), unpack(t))",
     "local s = 'v' for i = 1, 23 do s = s .. s end s = nil collectgarbage()",
     "local s = string.rep('v', 1e3):gsub('v', string.rep('v', 2e3))",

@@ -5,7 +5,7 @@
 //! Not here: where they run (`dispatch::{scripts, functions}`), the commands (`command::{script, function}`).
 //!
 //! ```text
-//! vm        one interpreter a thread, what it has compiled, the limits; collector  when its garbage goes
+//! vm        one interpreter a thread, what it has compiled; ceiling  its memory; collector  when its garbage goes
 //! library   libraries of functions as values; functions  those that this node knows, and until when
 //! watch     how long a script may go on, for whom it runs, its random numbers; reputation  which have taken long
 //! prelude   the globals that scripts see, in Lua; natives  what it builds them from
@@ -17,6 +17,7 @@
 
 pub mod bits;
 pub mod cache;
+mod ceiling;
 mod collector;
 pub mod convert;
 pub mod format;

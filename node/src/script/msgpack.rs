@@ -7,6 +7,8 @@ use std::rc::Rc;
 use bytes::{Buf, BufMut};
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
+use super::ceiling::{self, VALUE_BYTES};
+use super::convert::Unheld;
 use super::invoke::room_for_text;
 use super::watch::Watch;
 use super::{collector, raise};
@@ -19,6 +21,8 @@ const UNPACKED_DEPTH_MAX: usize = 128;
 const VALUES: usize = 4096;
 /// Bytes of what is packed.
 const PACKED_BYTES_MAX: usize = 64 << 20;
+/// Room that it has at first, bytes.
+const FIRST_BYTES: usize = 256;
 
 /// Values that one call gives: they stand on the stack.
 const VALUES_MAX: usize = 4096;
@@ -34,12 +38,12 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
         if values.is_empty() {
             return Err(raise::at(lua, "bad argument #0 to 'pack' (MessagePack pack needs input.)"));
         }
-        let mut packer = Packer { lua, watch: &watched, out: Vec::new(), values: 0 };
+        let mut packer = Packer { lua, watch: &watched, out: Vec::with_capacity(FIRST_BYTES), values: 0 };
         values.iter().try_for_each(|value| packer.pack(value, 0))?;
         if packer.out.len() > PACKED_BYTES_MAX {
             return Err(raise::at(lua, "the packed string is too long"));
         }
-        lua.create_string(&packer.out)
+        ceiling::string(lua, &packer.out)
     };
     table.raw_set("pack", collector::function(lua, packer)?)?;
     let all = |lua: &Lua, text: LuaString| unpack_some(lua, &text.as_bytes(), usize::MAX, 0, false);
@@ -104,7 +108,7 @@ impl Packer<'_> {
 
     fn pack_table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
         let (mut count, mut most, mut is_array) = (0_usize, 0_i64, true);
-        for pair in table.pairs::<Value, Value>() {
+        for pair in table.pairs::<Value, Unheld>() {
             match pair?.0 {
                 Value::Integer(number) if number > 0 => most = most.max(number),
                 _ => is_array = false,
@@ -190,7 +194,8 @@ fn unpack_some(
         if values.len() >= VALUES_MAX {
             return Err(raise::at(lua, "too many values"));
         }
-        values.push(unpack_value(lua, &mut input, 0).map_err(|problem| match problem {
+        let value = ceiling::make(lua, input.len() * VALUE_BYTES, || Ok(unpack_value(lua, &mut input, 0)))?;
+        values.push(value.map_err(|problem| match problem {
             Problem::Of(why) => raise::at(lua, why),
             Problem::Lua(error) => error,
         })?);

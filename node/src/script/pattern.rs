@@ -9,6 +9,8 @@
 //! one for each item of the pattern, and the same attempts are made in the same order.
 //! As in Lua, a pattern ends at its first zero byte, and letters are those of ASCII.
 
+use smallvec::SmallVec;
+
 /// Captures of one pattern.
 pub const CAPTURES_MAX: usize = 32;
 /// Steps between two questions whether to go on: some hundred microseconds.
@@ -64,7 +66,7 @@ pub struct Matcher<'t, G> {
     pattern: &'t [u8],
     captures: [Capture; CAPTURES_MAX],
     level: usize,
-    retries: Vec<Retry>,
+    retries: SmallVec<[Retry; 8]>,
     steps: u32,
     /// May it go on?
     goes_on: G,
@@ -79,7 +81,7 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
             pattern,
             captures: [none; CAPTURES_MAX],
             level: 0,
-            retries: Vec::new(),
+            retries: SmallVec::new(),
             steps: 0,
             goes_on,
         }

@@ -11,7 +11,7 @@ local error, type, tostring, select = error, type, tostring, select
 local pcall, xpcall, rawget, rawset, setmetatable = pcall, xpcall, rawget, rawset, setmetatable
 local pairs = pairs
 local loadstring, setfenv, sub, concat = loadstring, setfenv, string.sub, table.concat
-local gsub, floor, tonumber = string.gsub, math.floor, tonumber
+local gsub, sort, tonumber = string.gsub, table.sort, tonumber
 local collectgarbage = collectgarbage
 
 local READONLY = "Attempt to modify a readonly table"
@@ -225,55 +225,75 @@ end
 
 local INVALID_ORDER = "invalid order function for sorting"
 
+-- The order for so many items: where all are numbers, or all strings, no comparison fails.
+local function order_of(t, count)
+  local kind = type(t[1])
+  if kind ~= "number" and kind ~= "string" then return less end
+  for i = 2, count do
+    if type(t[i]) ~= kind then return less end
+  end
+  return compare
+end
+
+-- Are such items sorted by Lua's own function in some milliseconds at worst, and without an error?
+local QUICK_ITEMS_MAX, QUICK_BYTES_MAX = 256, 100
+
+local function are_quick(t)
+  if #t > QUICK_ITEMS_MAX then return false end
+  local are_strings = type(t[1]) == "string"
+  for i = 1, #t do
+    local item = t[i]
+    if item ~= item or are_strings and #item > QUICK_BYTES_MAX then return false end
+  end
+  return true
+end
+
+-- A table as it is without its metatable.
+local function raw(t)
+  if getmetatable(t) == nil then return t end
+  return setmetatable({}, {
+    __index = function(_, i) return rawget(t, i) end,
+    __newindex = function(_, i, item) rawset(t, i, item) end,
+  })
+end
+
 -- Lua's own `sort`, step by step, in Lua: one call of it could take hours.
 local function sort_part(t, low, high, before)
   while low < high do
-    local first, last = rawget(t, low), rawget(t, high)
-    if before(last, first) then
-      rawset(t, low, last)
-      rawset(t, high, first)
-    end
+    local first, last = t[low], t[high]
+    if before(last, first) then t[low], t[high] = last, first end
     if high - low == 1 then break end
-    local i = floor((low + high) / 2)
-    local middle, edge = rawget(t, i), rawget(t, low)
+    local i = (low + high - (low + high) % 2) / 2
+    local middle, edge = t[i], t[low]
     if before(middle, edge) then
-      rawset(t, i, edge)
-      rawset(t, low, middle)
+      t[i], t[low] = edge, middle
     else
-      edge = rawget(t, high)
-      if before(edge, middle) then
-        rawset(t, i, edge)
-        rawset(t, high, middle)
-      end
+      edge = t[high]
+      if before(edge, middle) then t[i], t[high] = edge, middle end
     end
     if high - low == 2 then break end
-    local pivot = rawget(t, i)
-    rawset(t, i, rawget(t, high - 1))
-    rawset(t, high - 1, pivot)
+    local pivot, j = t[i], high - 1
+    t[i], t[j] = t[j], pivot
     i = low
-    local j = high - 1
     while true do
       i = i + 1
-      local left = rawget(t, i)
+      local left = t[i]
       while before(left, pivot) do
         if i > high then return true end
         i = i + 1
-        left = rawget(t, i)
+        left = t[i]
       end
       j = j - 1
-      local right = rawget(t, j)
+      local right = t[j]
       while before(pivot, right) do
         if j < low then return true end
         j = j - 1
-        right = rawget(t, j)
+        right = t[j]
       end
       if j < i then break end
-      rawset(t, i, right)
-      rawset(t, j, left)
+      t[i], t[j] = right, left
     end
-    local moved = rawget(t, i)
-    rawset(t, i, rawget(t, high - 1))
-    rawset(t, high - 1, moved)
+    t[i], t[high - 1] = t[high - 1], t[i]
     if i - low < high - i then
       if sort_part(t, low, i - 1, before) then return true end
       low = i + 1
@@ -289,36 +309,34 @@ local function kind_of(...)
   return select("#", ...) == 0 and "no value" or type((...))
 end
 
+local function expected(wanted, number, name, ...)
+  error("bad argument #" .. number .. " to '" .. name .. "' (" .. wanted .. " expected, got " .. kind_of(...) .. ")", 3)
+end
+
 local tables = {}
 for name, value in pairs(G.table) do tables[name] = value end
 
 function tables.sort(...)
   local t, before = ...
-  if type(t) ~= "table" then
-    error("bad argument #1 to 'sort' (table expected, got " .. kind_of(...) .. ")", 2)
-  end
-  if before ~= nil and type(before) ~= "function" then
-    error("bad argument #2 to 'sort' (function expected, got " .. type(before) .. ")", 2)
-  end
-  if sort_part(t, 1, #t, before or less) then error(INVALID_ORDER, 2) end
+  if type(t) ~= "table" then expected("table", 1, "sort", ...) end
+  if before ~= nil and type(before) ~= "function" then expected("function", 2, "sort", before) end
+  local items = raw(t)
+  before = before or order_of(items, #t)
+  if before == compare and are_quick(t) then return sort(t) end
+  if sort_part(items, 1, #t, before) then error(INVALID_ORDER, 2) end
 end
 
 -- C counts results and moves in an int, which overflows, and takes as many steps as it is told.
 local RESULTS_MAX, BEFORE_MAX, INT_MAX = 7900, 1000000, 2147483647
 local unpack, insert = G.unpack, G.table.insert
 
-local function must_be(wanted, number, name, ok, ...)
-  if ok then return end
-  local value = select("#", ...) == 0 and "no value" or type((...))
-  error("bad argument #" .. number .. " to '" .. name .. "' (" .. wanted .. " expected, got " .. value .. ")", 3)
-end
-
 function base.unpack(...)
   local list, first, last = ...
-  must_be("table", 1, "unpack", type(list) == "table", ...)
+  if type(list) ~= "table" then expected("table", 1, "unpack", ...) end
+  if first == nil and last == nil and #list <= RESULTS_MAX then return unpack(list) end
   local from, to = first == nil and 1 or tonumber(first), last == nil and #list or tonumber(last)
-  must_be("number", 2, "unpack", from, first)
-  must_be("number", 3, "unpack", to, last)
+  if not from then expected("number", 2, "unpack", first) end
+  if not to then expected("number", 3, "unpack", last) end
   local fits = from > -INT_MAX and from < INT_MAX and to > -INT_MAX and to < INT_MAX
   if not (fits and to - from < RESULTS_MAX) then error("too many results to unpack", 2) end
   return unpack(list, from, to)
@@ -326,13 +344,13 @@ end
 
 function tables.insert(...)
   local list, place, item = ...
-  must_be("table", 1, "insert", type(list) == "table", ...)
+  if type(list) ~= "table" then expected("table", 1, "insert", ...) end
   if protected[list] then error(READONLY, 0) end
   local count = select("#", ...)
   if count == 2 then return insert(list, place) end
   if count ~= 3 then error("wrong number of arguments to 'insert'", 2) end
   local at = tonumber(place)
-  must_be("number", 2, "insert", at, place)
+  if not at then expected("number", 2, "insert", place) end
   if not (at > -BEFORE_MAX and at < INT_MAX) then error("bad argument #2 to 'insert' (position out of bounds)", 2) end
   return insert(list, at, item)
 end

@@ -8,12 +8,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
+use smallvec::{SmallVec, smallvec};
 
+use super::ceiling::{self, MEMORY_MAX};
 use super::convert::cut;
 use super::format::general;
 use super::invoke::{room_for, room_for_text};
 use super::pattern::{Capture, Length, Matcher, Problem};
-use super::vm::MEMORY_MAX;
 use super::watch::Watch;
 use super::{collector, raise};
 
@@ -150,7 +151,7 @@ fn error_of(lua: &Lua, problem: Problem, stop: &Cell<Option<mlua::Error>>) -> ml
 fn value_of(lua: &Lua, text: &[u8], capture: Capture) -> mlua::Result<Value> {
     match capture.length {
         Length::Bytes(length) => {
-            lua.create_string(&text[capture.start..capture.start + length]).map(Value::String)
+            ceiling::string(lua, &text[capture.start..capture.start + length]).map(Value::String)
         }
         Length::Position | Length::Open => Ok(Value::Number((capture.start + 1) as f64)),
     }
@@ -161,7 +162,7 @@ fn captures<G: FnMut() -> bool>(
     matcher: &Matcher<'_, G>,
     (start, end): (usize, usize),
     or_whole: bool,
-) -> Result<Vec<Capture>, Problem> {
+) -> Result<SmallVec<[Capture; 4]>, Problem> {
     let count = if matcher.count() == 0 && or_whole { 1 } else { matcher.count() };
     (0..count).map(|number| matcher.capture(number, start, end)).collect()
 }
@@ -258,7 +259,7 @@ fn gsub(lua: &Lua, watch: &Watch, guard: &Guard, words: &MultiValue) -> mlua::Re
             let parts = match &replacement {
                 Replacement::Text(_) => None,
                 Replacement::Function(_) => Some(captures(&matcher, (at, end), true)),
-                Replacement::Table(_) => Some(matcher.capture(0, at, end).map(|part| vec![part])),
+                Replacement::Table(_) => Some(matcher.capture(0, at, end).map(|part| smallvec![part])),
             };
             let parts = parts.transpose().map_err(|problem| error_of(lua, problem, &stop))?;
             let value = |part| value_of(lua, &text, part);
@@ -304,7 +305,7 @@ fn gsub(lua: &Lua, watch: &Watch, guard: &Guard, words: &MultiValue) -> mlua::Re
         }
     }
     out.extend_from_slice(&text[at..]);
-    Ok((lua.create_string(&out)?, count))
+    Ok((ceiling::string(lua, &out)?, count))
 }
 
 enum Replacement<'v> {
@@ -364,7 +365,7 @@ fn rep(lua: &Lua, words: &MultiValue) -> mlua::Result<LuaString> {
     }
     // It is made here, and copied into the interpreter.
     room_for(lua, 0, 2 * text.len() * count)?;
-    lua.create_string(text.repeat(count))
+    ceiling::string(lua, &text.repeat(count))
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, LuaString, StdLib, Table, Value};
 
 use super::cache::{Digest, Kind, Scripts, hex};
+use super::ceiling::{self, MEMORY_MAX, VALUE_BYTES, make};
 use super::functions::Kept;
 use super::header::Header;
 use super::host::{Commands, Terms};
@@ -32,10 +33,6 @@ use super::{convert, invoke, raise};
 use crate::command::Call;
 use crate::executor::worker;
 
-/// Memory of an interpreter, bytes; and of what a function of the host makes.
-pub const MEMORY_MAX: usize = 128 << 20;
-/// Values of this size in all are made without a look at that limit.
-const SMALL_BYTES_MAX: usize = 64 << 10;
 /// An interpreter that holds more than this after a script is given up: the next one begins small.
 const MEMORY_KEPT: usize = 32 << 20;
 /// The same on a thread for lengthy commands, of which each worker has several.
@@ -113,7 +110,7 @@ struct Room {
     /// Calls a function: whether it came to its end, and what it gave.
     call: Function,
     /// The functions of libraries by name, in a table each, by the digests of their code and when they were loaded.
-    compiled: HashMap<(Digest, u64), Table>,
+    compiled: HashMap<(Digest, u64), Table, RandomState>,
 }
 
 /// What a library has registered.
@@ -241,12 +238,12 @@ impl Vm {
                 .set_name("@prelude")
                 .set_mode(ChunkMode::Text)
                 .call::<(Function, Table)>(natives(&lua, &watch)?)?;
-        lua.set_memory_limit(MEMORY_MAX)?;
+        ceiling::set(&lua, MEMORY_MAX)?;
         let functions = Room {
             globals: room.raw_get("room")?,
             load: room.raw_get("load")?,
             call: room.raw_get("call")?,
-            compiled: HashMap::new(),
+            compiled: HashMap::default(),
         };
         Ok(Self {
             lua,
@@ -323,7 +320,7 @@ impl Vm {
             self.functions.compiled.insert(which, functions.callbacks);
         }
         let callbacks = self.functions.compiled.get(&which);
-        let name = self.lua.create_string(name).map_err(|error| format!("ERR {error}"))?;
+        let name = ceiling::string(&self.lua, name).map_err(|error| format!("ERR {error}"))?;
         let found = callbacks.and_then(|callbacks| callbacks.raw_get::<Function>(name).ok());
         found.ok_or_else(|| "ERR Function not found".to_owned())
     }
@@ -353,14 +350,14 @@ impl Vm {
         which: &Function,
         [keys, arguments]: [&Args<'_>; 2],
     ) -> mlua::Result<(bool, Value)> {
-        let size = keys.bytes() + arguments.bytes() + 32 * (keys.len() + arguments.len());
+        let size = keys.bytes() + arguments.bytes() + VALUE_BYTES * (keys.len() + arguments.len());
         let tables = commands
             .set_bound(&self.lua)
             .and_then(|()| make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?))));
         let outcome = tables.and_then(|(keys, arguments)| {
             invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))
         });
-        self.lua.set_memory_limit(MEMORY_MAX)?;
+        ceiling::set(&self.lua, MEMORY_MAX)?;
         let has_run_out = match &outcome {
             Ok((false, Value::String(problem))) => *problem == raise::NO_MEMORY,
             Ok(_) => false,
@@ -401,24 +398,8 @@ impl Vm {
     }
 
     fn table(&self, words: &Args<'_>) -> mlua::Result<Table> {
-        let table = self.lua.create_table_with_capacity(words.len(), 0)?;
-        for (at, word) in words.iter().enumerate() {
-            table.raw_set(at + 1, self.lua.create_string(word)?)?;
-        }
-        Ok(table)
+        self.lua.create_sequence_from(words.iter().map(LuaString::wrap))
     }
-}
-
-/// Makes values of about this size in bytes for a script. mlua runs each step that may meet the limit of memory in a
-/// protected call, which costs more than most steps do; so small values are made without the limit while little is used.
-pub(super) fn make<R>(lua: &Lua, size: usize, work: impl FnOnce() -> mlua::Result<R>) -> mlua::Result<R> {
-    if size > SMALL_BYTES_MAX || lua.used_memory() > MEMORY_KEPT {
-        return work();
-    }
-    let limit = lua.set_memory_limit(0)?;
-    let made = work();
-    lua.set_memory_limit(limit)?;
-    made
 }
 
 /// The text for what stopped a script, and the line in it.

@@ -374,6 +374,21 @@ fn what_a_function_in_a_search_raises_comes_through() {
 }
 
 #[test]
+fn nested_replies_keep_their_nulls_and_line_ends() {
+    let mut room = Room::new();
+    room.run(r"redis.call('xadd', KEYS[1], '1-1', '', 'a\r\n:1') redis.call('set', '{k}s', 'v')");
+    for (source, reply) in [
+        ("return redis.call('xrange', KEYS[1], '-', '+')", "*1|*2|$3|1-1|*2|$0||$5|a|:1|"),
+        ("return redis.call('xread', 'streams', KEYS[1], '2') == false", ":1|"),
+        ("return redis.call('mget', '{k}no', '{k}s')", "*2|$-1|$1|v|"),
+        ("redis.setresp(3) return type(redis.call('mget', '{k}no', '{k}s')[1])", "$3|nil|"),
+        ("return redis.call('type', KEYS[1]).ok", "$6|stream|"),
+    ] {
+        assert_eq!(room.run(source), reply, "{source}");
+    }
+}
+
+#[test]
 fn tables_are_sorted() {
     let random = "math.randomseed(tonumber(ARGV[1])) local t = {} for i = 1, tonumber(ARGV[2]) do t[i] = math.random(1000) end ";
     let check = "for i = 2, #t do if t[i - 1] > t[i] then return {i, t[i - 1], t[i]} end end return #t";
@@ -382,6 +397,7 @@ fn tables_are_sorted() {
         for seed in ["1", "2", "3"] {
             for sort in [
                 "table.sort(t) ",
+                "table.sort(setmetatable(t, {__index = error, __newindex = error})) ",
                 "table.sort(t, function(a, b) return a > b end) for i = 1, #t / 2 do t[i], t[#t + 1 - i] = t[#t + 1 - i], t[i] end ",
             ] {
                 let answer = room.run_as(&[random, sort, check].concat(), &["{k}", seed, count], false);
@@ -393,6 +409,9 @@ fn tables_are_sorted() {
         room.run("local t = {'b', 'a', 'c', 'ab'} table.sort(t) return table.concat(t, ' ')"),
         "$8|a ab b c|"
     );
+    let with_hole = "local t = setmetatable({3, nil, 1}, {__index = error, __newindex = error}) \
+                     table.sort(t, function(a, b) return (a or 9) < (b or 9) end) return t";
+    assert_eq!(room.run(with_hole), "*2|:1|:3|");
 }
 
 #[test]

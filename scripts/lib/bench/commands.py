@@ -65,6 +65,9 @@ PFCOUNT {{p}}all p
 PUBLISH channel message
 EVAL "return redis.call('INCR', KEYS[1])" 1 n:#
 EVAL "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0" 1 lock:# token
+EVAL "return cjson.decode(cjson.encode(redis.call('HGETALL', KEYS[1])))" 1 o:#
+EVAL "return cmsgpack.unpack(cmsgpack.pack({{name = ARGV[1], tries = 3, tags = {{1, 2, 3}}}})).name" 1 o:# job
+EVAL "local t = {{}} for i = 1, 50 do table.insert(t, i * 37 % 101) end table.sort(t) return t[1]" 1 o:#
 SCAN 0 COUNT 100
 RANDOMKEY
 INFO server

@@ -7,7 +7,7 @@
 use mlua::Lua;
 
 use super::Commands;
-use crate::script::vm::MEMORY_MAX;
+use crate::script::ceiling::{self, MEMORY_MAX};
 use crate::store::limit::Want;
 
 const NO_ROOM: &str = "OOM the script would take too much of 'maxmemory', and has written nothing: let it work on less at a time, or give it the flag allow-oom or no-writes";
@@ -72,6 +72,6 @@ impl Commands<'_, '_> {
     /// # Errors
     /// When that cannot be limited.
     pub fn set_bound(&self, lua: &Lua) -> mlua::Result<()> {
-        self.call.leeway.map_or(Ok(()), |_| lua.set_memory_limit(self.bound()).map(drop))
+        self.call.leeway.map_or(Ok(()), |_| ceiling::set(lua, self.bound()))
     }
 }
