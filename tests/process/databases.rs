@@ -52,6 +52,31 @@ fn fill(cluster: &Cluster, node: usize, database: u8, value: &str) {
 }
 
 #[test]
+fn info_counts_each_key_once_while_a_node_joins_and_asks_no_partition_afterwards() {
+    let mut cluster = Cluster::start(2);
+    fill(&cluster, 0, 0, "v");
+    let mut connection = cluster.client(0);
+    let mut count = || {
+        let info = ask(&mut connection, "INFO keyspace").text();
+        assert_eq!(info, format!("# Keyspace\r\ndb0:keys={KEYS},expires=0,avg_ttl=0\r\n"));
+    };
+    std::thread::scope(|scope| {
+        let joining = scope.spawn(|| {
+            cluster.add();
+            cluster.wait_ready(PATIENCE);
+        });
+        while !joining.is_finished() {
+            count();
+        }
+    });
+    soon("sums of whole nodes", || {
+        let before = cluster.figure("commands_forwarded");
+        count();
+        cluster.figure("commands_forwarded") == before
+    });
+}
+
+#[test]
 fn a_database_is_the_same_from_every_node() {
     let cluster = Cluster::start(3);
     for (node, database, value) in [(0, 0, "zero"), (1, 1, "one"), (2, 15, "fifteen")] {

@@ -11,11 +11,11 @@ use std::time::Duration;
 use korum_protocol::id::Epoch;
 
 use super::command_stats::AllTotals;
-use super::process::ProcessFigures;
+use super::process::{KERNEL, ProcessFigures};
 use super::stats::{Counter, Totals};
 use super::status::{Counts, NodeState};
 use crate::command::connection::REDIS_VERSION;
-use crate::dispatch::databases::Size;
+use crate::dispatch::sizes::Size;
 use crate::net::session::PortKind;
 
 /// All figures of one moment.
@@ -130,11 +130,13 @@ pub struct Needs {
     pub counts: bool,
     /// What each command has done.
     pub commands: bool,
+    /// What the system knows of the process.
+    pub process: bool,
 }
 
 impl Needs {
     /// Every figure.
-    pub const ALL: Self = Self { measures: true, counts: true, commands: true };
+    pub const ALL: Self = Self { measures: true, counts: true, commands: true, process: true };
 
     /// Those of the sections that are [asked for](is_wanted).
     #[must_use]
@@ -144,6 +146,7 @@ impl Needs {
             measures: any(&["Memory", "Replication", "Korum"]),
             counts: any(&["Korum"]),
             commands: any(&LONG),
+            process: any(&["Memory", "CPU"]),
         }
     }
 }
@@ -210,7 +213,7 @@ fn server(it: &InfoSnapshot, fields: &mut Fields) {
     fields.put("redis_build_id", "korum");
     fields.put("redis_mode", mode);
     fields.put("korum_version", env!("CARGO_PKG_VERSION"));
-    fields.put("os", format!("Linux {} {}", it.process.kernel, std::env::consts::ARCH));
+    fields.put("os", format!("Linux {} {}", *KERNEL, std::env::consts::ARCH));
     fields.put("arch_bits", usize::BITS);
     fields.put("multiplexing_api", "epoll");
     fields.put("process_id", std::process::id());

@@ -4,6 +4,10 @@
 //! Not here: what a node counts itself (`stats`).
 
 use std::fs;
+use std::sync::LazyLock;
+
+/// Release of the kernel.
+pub static KERNEL: LazyLock<String> = LazyLock::new(|| read("/proc/sys/kernel/osrelease").trim().to_owned());
 
 /// Figures of one moment; zero where the system does not tell.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,14 +22,11 @@ pub struct ProcessFigures {
     pub user_seconds: f64,
     /// Processor time in the kernel, seconds.
     pub system_seconds: f64,
-    /// Release of the kernel.
-    pub kernel: String,
 }
 
 /// Asks the system. Reads files in `/proc`, so not for every request.
 #[must_use]
 pub fn figures() -> ProcessFigures {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let status = read("/proc/self/status");
     let (user_seconds, system_seconds) = processor_seconds(&read("/proc/self/stat")).unwrap_or_default();
     ProcessFigures {
@@ -34,7 +35,6 @@ pub fn figures() -> ProcessFigures {
         system_bytes: kilobytes(&read("/proc/meminfo"), "MemTotal:"),
         user_seconds,
         system_seconds,
-        kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
     }
 }
 
@@ -45,9 +45,13 @@ pub fn resident_bytes() -> u64 {
         return 0;
     }
     // A few microseconds: `status` has the same figure, among fifty others.
-    let pages = fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let pages = read("/proc/self/statm");
     let resident = pages.split(' ').nth(1).and_then(|number| number.parse::<u64>().ok());
     resident.unwrap_or(0) * rustix::param::page_size() as u64
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(path).unwrap_or_default()
 }
 
 /// The number behind a name, in bytes; the kernel writes `kB` and means 1024.
@@ -79,7 +83,7 @@ mod tests {
             figures.resident_bytes > 1 << 20 && figures.system_bytes > figures.resident_bytes,
             "{figures:?}"
         );
-        assert!(!figures.kernel.is_empty());
+        assert!(!KERNEL.is_empty());
     }
 
     #[test]

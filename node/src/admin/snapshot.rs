@@ -11,13 +11,14 @@ use korum_protocol::map::View;
 
 use super::info::{InfoSnapshot, Needs};
 use super::process;
+use super::process::ProcessFigures;
 use super::stats::Counter;
 use super::status::{self, Counts, NodeState};
 use crate::command::cluster::Link;
 use crate::command::memory::MemoryFigures;
 use crate::config::live::POLICIES;
 use crate::dispatch::Port;
-use crate::dispatch::databases::Size;
+use crate::dispatch::sizes::Size;
 use crate::net::pubsub::Topic;
 use crate::net::session::PortKind;
 use crate::node::Node;
@@ -115,7 +116,7 @@ pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>, needs: Needs
         wall_us: node.clock().wall_us(),
         threads: usize::from(node.config().limits.threads),
         config_file: config.file.display().to_string(),
-        process: process::figures(),
+        process: if needs.process { process::figures() } else { ProcessFigures::default() },
         totals: node.stats.totals(),
         commands: if needs.commands { node.stats.commands() } else { BTreeMap::new() },
         percentiles: percentiles(node),

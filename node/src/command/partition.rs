@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use korum_protocol::command::glob;
-use korum_protocol::resp::Args;
+use korum_protocol::resp::{Args, ReplyWriter};
 use smallvec::SmallVec;
 
 use super::args::{is, small_integer};
@@ -84,7 +84,7 @@ pub fn part(call: &mut Call<'_>) {
     word.make_ascii_uppercase();
     match &word[..] {
         b"COUNT" => call.reply.integer(call.keyspace.count(call.names.room()).keys as i64),
-        b"SIZES" => sizes(call),
+        b"SIZES" => write_numbers(sizes_in(call.keyspace, call.now_ms).flatten(), &mut call.reply),
         b"SWAPPED" if args.len() == 5 => {
             let swaps = std::str::from_utf8(&args[4]).ok().and_then(|text| text.parse::<u64>().ok());
             call.reply.integer(swaps.is_some_and(|swaps| call.names.databases().swaps() >= swaps).into());
@@ -107,11 +107,12 @@ pub fn sizes_in(keyspace: &Keyspace, now_ms: u64) -> impl Iterator<Item = [u64; 
     })
 }
 
-fn sizes(call: &mut Call<'_>) {
-    let sizes: Vec<_> = sizes_in(call.keyspace, call.now_ms).collect();
-    call.reply.array(4 * sizes.len());
-    for number in sizes.into_iter().flatten() {
-        call.reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
+/// An array of these, each as far as an integer of RESP goes.
+pub fn write_numbers(numbers: impl Iterator<Item = u64>, reply: &mut ReplyWriter<'_>) {
+    let numbers: SmallVec<[u64; 8]> = numbers.collect();
+    reply.array(numbers.len());
+    for number in numbers {
+        reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
     }
 }
 

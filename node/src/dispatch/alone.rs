@@ -19,7 +19,7 @@ use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
 use super::keyless::{Asker, ask_cluster};
 use super::{
-    databases, functions, keys, notable, publish, scripts, settings, stop, transaction, users, wait,
+    databases, functions, keys, notable, publish, scripts, settings, sizes, stop, transaction, users, wait,
 };
 use crate::admin::{info, snapshot};
 use crate::cluster::{MeetError, ReformError};
@@ -234,7 +234,7 @@ pub(super) async fn agree<E: From<String>>(
 async fn tell(node: &Arc<Node>, args: &Args<'_>, caller: Caller, out: &mut BytesMut) {
     let names: Vec<&[u8]> = args.tail(1).iter().collect();
     let databases = if info::is_wanted(info::KEYSPACE, &names) {
-        databases::sizes(node, caller).await
+        sizes::collect(node, caller).await
     } else {
         BTreeMap::new()
     };

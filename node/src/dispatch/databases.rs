@@ -1,7 +1,7 @@
-//! Databases of the whole cluster: `SWAPDB`, `FLUSHDB` and `FLUSHALL`, and what `INFO keyspace` says of each.
+//! Databases of the whole cluster: `SWAPDB`, `FLUSHDB` and `FLUSHALL`.
 //!
 //! For: proposing a swap and waiting until every partition is served by it; having every partition remove a database,
-//! piece by piece; asking every partition how large its databases are.
+//! piece by piece.
 //! Not here: keys of one call (`command::names`), the stored form (`store::database`), the order of the databases in
 //! the map (`korum_protocol::map::databases`).
 //!
@@ -9,7 +9,7 @@
 //! ([`take_over`]): there is one moment at which a partition changes, wherever its commands come in. The reply comes
 //! when all have.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,6 @@ use super::{assemble, everywhere};
 use crate::command::SYNTAX_ERROR;
 use crate::command::args::small_integer;
 use crate::command::names::NO_SUCH_DATABASE;
-use crate::command::partition;
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::node::Node;
@@ -43,17 +42,6 @@ const FLUSHED_AT_ONCE: usize = 128;
 const NOT_IN_CLUSTER: &str = "ERR SWAPDB is not allowed in cluster mode";
 const HALF_DONE: &str =
     "UNKNOWN the databases are swapped, but some partitions could not be asked whether they serve it already";
-
-/// How large a database is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Size {
-    /// Keys.
-    pub keys: u64,
-    /// Keys with a deadline.
-    pub expires: u64,
-    /// What is left until their deadlines, all together, ms.
-    pub left_ms: u64,
-}
 
 /// A partition's databases have these rooms from now on. What waits there waits for keys of the old rooms: it is sent
 /// again.
@@ -157,44 +145,8 @@ async fn is_served(node: &Arc<Node>, caller: Caller, swaps: u64, until: Tick) ->
     }
 }
 
-/// How large the databases are that have keys: of the whole cluster on the client port, of partitions with their
-/// primary here on the cluster port. None if that cannot be known now.
-pub(super) async fn sizes(node: &Arc<Node>, caller: Caller) -> BTreeMap<u8, Size> {
-    let (mut sizes, now_ms) = (BTreeMap::<u8, Size>::new(), node.clock().wall_ms());
-    let mut add = |part: [u64; 4]| {
-        let size = sizes.entry(part[0] as u8).or_default();
-        size.keys += part[1];
-        size.expires += part[2];
-        size.left_ms = size.left_ms.saturating_add(part[3]);
-    };
-    let mut elsewhere = everywhere::partitions(node, &node.view(), caller);
-    elsewhere.retain(|&id| {
-        let Some(mut partition) = node.store().lock_unless_occupied(id) else { return true };
-        partition.spare_the_count();
-        let is_here = partition.as_primary().is_some();
-        if is_here {
-            partition::sizes_in(&partition.keyspace, now_ms).for_each(&mut add);
-        }
-        !is_here
-    });
-    if !elsewhere.is_empty() {
-        let view = node.view();
-        let reply = ask(node, caller, |batch| everywhere::ask_sizes(batch, node, &view, caller, &elsewhere));
-        let reply = reply.await;
-        if assemble::array(&reply.flat()).is_none() {
-            return BTreeMap::new();
-        }
-        integers(&reply).as_chunks().0.iter().copied().for_each(add);
-    }
-    if caller.port == Port::Cluster {
-        // Cluster-aware clients know the first database.
-        sizes.retain(|&database, _| database == 0);
-    }
-    sizes
-}
-
 /// The numbers of an array.
-fn integers(reply: &Rope) -> Vec<u64> {
+pub(super) fn integers(reply: &Rope) -> Vec<u64> {
     let flat = reply.flat();
     let Some((_, elements)) = assemble::array(&flat) else { return Vec::new() };
     let lines = elements.split_inclusive(|&byte| byte == b'\n');

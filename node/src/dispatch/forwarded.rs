@@ -11,6 +11,7 @@ use korum_protocol::resp::Args;
 use super::batch::Batch;
 use super::caller::Caller;
 use super::parts::{Into, TaskRequest};
+use super::sizes;
 use crate::admin::load::Load;
 use crate::admin::{metrics, notable};
 use crate::command::korum;
@@ -36,6 +37,7 @@ impl Batch {
             return answer_peer(args, &node.scripts, &mut self.reply(caller.version));
         }
         match spec.id {
+            CommandId::Info => return sizes::tell_sums(node, view, caller, &mut self.reply(caller.version)),
             CommandId::KorumLoad => {
                 return korum::load(*args, || Load::of(node), &mut self.reply(caller.version));
             }

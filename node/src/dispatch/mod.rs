@@ -12,8 +12,9 @@
 //! `GET`, `MGET` and `SET` of short strings run in rows (`short`); the `GET`s of many clients at once in a `glance`.
 //! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`,
 //! `SHUTDOWN` by `stop`, those that wait for something to come by `blocking`); those that speak for the whole cluster
-//! on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases`, `KEYS` by `keys`, which keys stand
-//! out by `notable`; what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
+//! on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases` and `sizes`, `KEYS`
+//! by `keys`, which keys stand out by `notable`;
+//! what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
 //! `publish`, and scripts wait for `receipts` of theirs; new values of settings take effect in `settings`.
 //! Transactions and scripts reach their partitions as requests of the node's `own`; a blocking pop and `WATCH` are tried `at_once`.
@@ -43,6 +44,7 @@ pub mod everywhere;
 pub mod others;
 mod notable;
 pub mod databases;
+pub mod sizes;
 mod keys;
 pub mod blocking;
 pub mod transaction;

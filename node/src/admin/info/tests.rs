@@ -146,12 +146,13 @@ fn a_section_needs_the_figures_that_it_shows_and_no_others() {
         with(|it| (it.data_bytes, it.backlog_bytes, it.served) = (77, 77, 77)),
         with(|it| it.counts.primary = 77),
         with(|it| it.commands.clear()),
+        with(|it| (it.process.resident_bytes, it.process.user_seconds) = (77, 77.0)),
     ];
     for (title, _) in SECTIONS {
         let names = &[title.as_bytes()];
-        let Needs { measures, counts, commands } = Needs::of(names);
+        let Needs { measures, counts, commands, process } = Needs::of(names);
         let differs = others.each_ref().map(|other| text(other, names) != text(&with(|_| {}), names));
-        assert_eq!(differs, [measures, counts, commands], "{title}");
+        assert_eq!(differs, [measures, counts, commands, process], "{title}");
     }
 }
 
