@@ -167,5 +167,10 @@ mod tests {
             assert!(later == bench.words(command), "{command}");
             assert!(later.len() > 20_000, "{command}: {later}");
         }
+        bench.words("SADD few 1 other");
+        bench.puts_off = true;
+        for command in ["SINTER s few", "SDIFF few s", "ZINTER 2 z few", "ZDIFF 2 few z"] {
+            assert!(bench.words(command).starts_with("*1|") && !bench.has_put_off, "{command}");
+        }
     }
 }

@@ -17,11 +17,12 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::args::is;
 use super::growth::end_of;
+use super::operand::{difference_effort, intersection_effort};
 use super::repeats::repeated_bytes;
 use super::unit::Unit;
 use super::{Names, geo, list, sorted_set, stream};
 use crate::replication::effect::Reach;
-use crate::script::cache::{digest, parse_hex};
+use crate::script::cache::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::{Keyspace, ListRef, Source, ValueRef, integer};
 
@@ -63,6 +64,8 @@ enum Cost {
     Values(usize),
     /// The smallest of the values that it reads, for each of them.
     Common(usize),
+    /// The first of them, and as much of each other.
+    Difference(usize),
     /// The items that it takes or answers with.
     Items(usize),
     /// The collection that it sorts, for each `GET`.
@@ -105,8 +108,10 @@ impl Cost {
             MGet => Self::Keys,
             Sort | SortRo => Self::Sorting,
             Restore => Self::Payload,
-            Lcs | BitCount | BitPos | BitOp | SUnionStore | SDiffStore | Debug => Self::Values(ITEM),
-            ZUnionStore | ZDiffStore => Self::Values(ORDERED),
+            Lcs | BitCount | BitPos | BitOp | SUnionStore | Debug => Self::Values(ITEM),
+            ZUnionStore => Self::Values(ORDERED),
+            SDiffStore => Self::Difference(ITEM),
+            ZDiffStore => Self::Difference(ORDERED),
             SInterCard | SInterStore | ZInterCard => Self::Common(ITEM),
             ZInterStore => Self::Common(ORDERED),
             SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XGroupDestroy
@@ -129,7 +134,8 @@ impl Cost {
     fn of_answer(id: CommandId) -> Option<Self> {
         use CommandId::*;
         Some(match id {
-            HGetAll | HKeys | HVals | SMembers | SUnion | SDiff | ZUnion | ZDiff | Dump => Self::Values(ITEM),
+            HGetAll | HKeys | HVals | SMembers | SUnion | ZUnion | Dump => Self::Values(ITEM),
+            SDiff | ZDiff => Self::Difference(ITEM),
             SInter | ZInter => Self::Common(ITEM),
             GeoSearch | GeoRadius | GeoRadiusRo | GeoRadiusByMember | GeoRadiusByMemberRo | HScan | SScan
             | ZScan | HRandField | SRandMember | ZRandMember | LRange | XRange | XRevRange | ZRange
@@ -243,6 +249,10 @@ impl Prospect<'_> {
     fn nanos(&self, cost: Cost) -> usize {
         let args = self.args;
         let whole = |value: ValueRef<'_>, each| value.items() * each + value.state_bytes();
+        let operands = |each| {
+            let read = self.keys().filter(|&at| at > 1 || !self.spec.flags.contains(Flags::WRITE));
+            read.map(move |at| self.value(at).map_or(0, |value| whole(value, each)))
+        };
         match cost {
             Cost::Arguments(each) => args.len() * each + args.bytes(),
             Cost::Count => args.len() * ITEM,
@@ -251,11 +261,8 @@ impl Prospect<'_> {
                 let may_be_long = args.len() < LENGTHY_ITEMS && self.may_answer_much(args.len());
                 args.len() * ITEM + if may_be_long { self.answered_bytes() } else { 0 }
             }
-            Cost::Common(each) => {
-                let read = || self.keys().filter(|&at| at > 1 || !self.spec.flags.contains(Flags::WRITE));
-                let least = read().map(|at| self.value(at).map_or(0, |value| whole(value, each))).min();
-                least.unwrap_or(0) * read().count()
-            }
+            Cost::Common(each) => intersection_effort(operands(each)),
+            Cost::Difference(each) => difference_effort(operands(each)),
             Cost::Items(_)
                 if args.len() == 2 && matches!(self.spec.id, CommandId::LPop | CommandId::RPop) =>
             {
@@ -347,7 +354,7 @@ impl Prospect<'_> {
         use CommandId::*;
         let known = |at| parse_hex(&self.args[at]).as_ref().map(Name::of_script);
         match self.spec.id {
-            Eval | EvalRo => Some(Name::of_script(&digest(&self.args[1]))),
+            Eval | EvalRo => Some(Name::of_script(&digest_again(&self.args[1]))),
             EvalSha | EvalShaRo => known(1),
             KorumEval | KorumEvalRo => known(3),
             FCall | FCallRo => Some(Name::of_function(&self.args[1])),

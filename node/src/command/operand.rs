@@ -1,6 +1,6 @@
 //! A set or a sorted set as one of several that are put together.
 //!
-//! For: what both kinds are asked alike, and finding what is in none of many.
+//! For: what both kinds are asked alike, how much of them is looked at, and finding what is in none of many.
 //! Not here: the commands (`set::algebra`, `sorted_set::algebra`), weights.
 
 use std::borrow::Cow;
@@ -66,6 +66,18 @@ impl<'s> Operand<'s> {
         let sorted = sorted.into_iter().flat_map(SortedSetRef::iter);
         plain.chain(sorted.map(|(member, score)| (Cow::Borrowed(member), score.get())))
     }
+}
+
+/// About how much an intersection looks at of sets of these sizes: of each as much as the smallest has.
+pub(super) fn intersection_effort(sizes: impl Iterator<Item = usize>) -> usize {
+    let (least, count) = sizes.fold((usize::MAX, 0), |(least, count), size| (least.min(size), count + 1));
+    least.saturating_mul(count)
+}
+
+/// The same for a difference: of none more than the first has.
+pub(super) fn difference_effort(mut sizes: impl Iterator<Item = usize>) -> usize {
+    let first = sizes.next().unwrap_or(0);
+    sizes.map(|size| size.min(first)).fold(first, usize::saturating_add)
 }
 
 /// The sets that a difference takes away. Small ones are gathered into one and large ones are asked, so that all

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Args;
@@ -141,16 +142,39 @@ fn seen<'c>(call: &'c Call<'_>, pattern: &[u8], item: &'c [u8]) -> Option<Cow<'c
     part(call.keyspace.peek(&call.stored(&key), call.now_ms)?.value(), field)
 }
 
-/// The items of a collection that can be sorted, and whether it keeps them in no order that is told.
-fn items(value: ValueRef<'_>) -> Result<(Vec<Bytes>, bool), Stop> {
+/// The items at these places of a collection that can be sorted.
+fn items(value: ValueRef<'_>, places: Range<usize>) -> Result<Vec<Bytes>, Stop> {
+    let (start, count) = (places.start, places.len());
     Ok(match value {
-        ValueRef::List(list) => (list.iter().map(Box::from).collect(), false),
-        ValueRef::Set(set) => (set.iter().map(|member| member.bytes().into()).collect(), true),
+        ValueRef::List(list) => list.items_from(start).take(count).map(|item| item.bytes().into()).collect(),
+        ValueRef::Set(set) => {
+            set.iter().skip(start).take(count).map(|member| member.bytes().into()).collect()
+        }
         ValueRef::SortedSet(set) => {
-            (set.upwards(0).map(|(member, _)| Box::from(member.bytes())).collect(), false)
+            set.upwards(start).take(count).map(|(member, _)| member.bytes().into()).collect()
         }
         _ => return Err(WRONG_TYPE.into()),
     })
+}
+
+/// The items that are asked for, in their order.
+fn chosen(call: &mut Call<'_>, options: &mut Options<'_>) -> Result<Vec<Bytes>, Stop> {
+    let Some(value) = call.read(call.place(1)).map(EntryRef::value) else { return Ok(Vec::new()) };
+    let (len, has_order) = (value.items(), !matches!(value, ValueRef::Set(_)));
+    if options.keeps_order() && !has_order && options.target.is_some() {
+        // What is stored must not depend on how a set is kept.
+        (options.by, options.alpha) = (None, true);
+    }
+    let places = limited(options.limit, len);
+    if !options.keeps_order() {
+        let mut all = items(value, 0..len)?;
+        let order = order(call, options, &all)?;
+        Ok(order[places].iter().map(|&index| std::mem::take(&mut all[index])).collect())
+    } else if options.descending && has_order {
+        Ok(items(value, len - places.end..len - places.start)?.into_iter().rev().collect())
+    } else {
+        items(value, places)
+    }
 }
 
 /// A weight as `strtod` reads it: nothing is zero, and blanks may stand before it.
@@ -184,7 +208,7 @@ fn order_by<W>(weights: Vec<W>, descending: bool, compare: impl Fn(&W, &W) -> Or
 }
 
 /// The part of `len` items that a limit leaves.
-fn limited(limit: Option<(i64, i64)>, len: usize) -> std::ops::Range<usize> {
+fn limited(limit: Option<(i64, i64)>, len: usize) -> Range<usize> {
     let Some((offset, count)) = limit else { return 0..len };
     let start = usize::try_from(offset.max(0)).unwrap_or(usize::MAX).min(len);
     let end = usize::try_from(count).map_or(len, |count| start.saturating_add(count).min(len));
@@ -208,24 +232,7 @@ fn run(call: &mut Call<'_>, may_store: bool) -> Result<(), Stop> {
     if let Some(source @ (ValueRef::List(_) | ValueRef::Set(_) | ValueRef::SortedSet(_))) = source {
         call.room_for(source.state_bytes() + ORDER_BYTES * source.items())?;
     }
-    let (mut items, has_no_order) = match call.read(place) {
-        Some(entry) => items(entry.value())?,
-        None => (Vec::new(), false),
-    };
-    if options.keeps_order() && has_no_order && options.target.is_some() {
-        // What is stored must not depend on how a set is kept.
-        (options.by, options.alpha) = (None, true);
-    }
-    if options.keeps_order() {
-        if options.descending && !has_no_order {
-            items.reverse();
-        }
-    } else {
-        let order = order(call, &options, &items)?;
-        items = order.into_iter().map(|index| std::mem::take(&mut items[index])).collect();
-    }
-    let range = limited(options.limit, items.len());
-    let found = &items[range];
+    let found = &chosen(call, &mut options)?;
     match options.target {
         Some(target) => store(call, target, &options, found),
         None => reply(call, &options, found),
@@ -290,6 +297,18 @@ mod tests {
             bench.words(&format!("ZADD z{members}"));
             assert_eq!(bench.words("SORT z BY nosort"), bench.words("ZRANGE z 0 -1"));
             assert_eq!(bench.words("SORT z BY nosort DESC"), bench.words("ZREVRANGE z 0 -1"));
+            bench.words("SORT z BY nosort STORE l");
+            for first in [0, 3, count - 1, count, count + 1] {
+                for (order, range) in [("ASC", "ZRANGE"), ("DESC", "ZREVRANGE")] {
+                    let page = bench.words(&format!("{range} z {first} {}", first + 3));
+                    for key in ["z", "l"] {
+                        assert_eq!(
+                            bench.words(&format!("SORT {key} BY nosort LIMIT {first} 4 {order}")),
+                            page
+                        );
+                    }
+                }
+            }
         }
     }
 

@@ -93,6 +93,7 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
             ("copy z other", "copy few z replace"),
             ("zunionstore to 2 few z", "zunionstore to 2 few none"),
             ("zinterstore few 2 z z", "zinterstore z 2 few z"),
+            ("zdiffstore few 2 z few", "zdiffstore z 2 few z"),
             ("zrangestore to z 0 -1", "zrangestore z z 0 10"),
             ("bitcount s", "bitcount none"),
             ("spop long", "zpopmin z"),
@@ -182,7 +183,7 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
     bench.words(&format!("zadd z{}", numbers(MANY, 2)));
     bench.words(&format!("set wide {}", "v".repeat(60_000)));
     let reputation = Reputation::default();
-    reputation.note(Name::of_script(&digest(b"slow()")), LENGTHY, true);
+    reputation.note(Name::of_script(&digest_again(b"slow()")), LENGTHY, true);
     let is_lengthy = |lines: &[&str]| {
         let mut unit = UnitWriter::default();
         for line in lines {

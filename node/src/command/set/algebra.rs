@@ -9,7 +9,7 @@ use ahash::RandomState;
 use korum_protocol::resp::ReplyWriter;
 
 use crate::command::args::integer;
-use crate::command::operand::{Operand, Subtrahends};
+use crate::command::operand::{Operand, Subtrahends, difference_effort, intersection_effort};
 use crate::command::{Call, SYNTAX_ERROR, Stop, reply_string};
 use crate::store::{self, Classes, Collection, Keyspace, Set, SetRef, StringRef, Value, ValueRef};
 
@@ -55,7 +55,13 @@ fn answer(call: &mut Call<'_>, operation: Operation) {
         let keys = 1..call.args.len();
         read_all(call, keys.clone())?;
         let sets = sets(call.keyspace, call, keys);
-        if call.is_put_off(sets.iter().flatten().map(|set| set.len()).sum()) {
+        let sizes = sets.iter().map(|set| set.map_or(0, SetRef::len));
+        let effort = match operation {
+            Operation::Union => sizes.sum(),
+            Operation::Intersection => intersection_effort(sizes),
+            Operation::Difference => difference_effort(sizes),
+        };
+        if call.is_put_off(effort) {
             let shared: Vec<Option<Set>> = sets.into_iter().map(|set| set.map(SetRef::to_set)).collect();
             call.put_off(move |reply| {
                 let sets: Vec<_> = shared.iter().map(|set| set.as_ref().map(Set::view)).collect();

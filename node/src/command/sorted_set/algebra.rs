@@ -10,7 +10,7 @@ use korum_protocol::resp::ReplyWriter;
 use super::range::store;
 use super::{Layout, number};
 use crate::command::args::{integer, is};
-use crate::command::operand::{Operand, Subtrahends};
+use crate::command::operand::{Operand, Subtrahends, difference_effort, intersection_effort};
 use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE};
 use crate::store::members::Members;
 use crate::store::{Keyspace, Score, SortedSet, Value, ValueRef};
@@ -108,7 +108,13 @@ fn answer(call: &mut Call<'_>, operation: Operation, command: &str) {
         let with_scores = |option: &[u8]| is(option, "withscores");
         let options = Options::parse(call, &keys, |option| operation.takes(option) || with_scores(option))?;
         let sources = sources(call.keyspace, call, keys, &options);
-        if call.is_put_off(sources.iter().map(Source::len).sum()) {
+        let sizes = sources.iter().map(Source::len);
+        let effort = match operation {
+            Operation::Union => sizes.sum(),
+            Operation::Intersection => intersection_effort(sizes),
+            Operation::Difference => difference_effort(sizes),
+        };
+        if call.is_put_off(effort) {
             let shared: Vec<_> = sources.iter().map(|source| (source.set.shared(), source.weight)).collect();
             call.put_off(move |reply| {
                 let sources = shared.iter().map(|(value, weight)| {

@@ -28,6 +28,7 @@ pub struct Bounds {
 /// What clients may have cached.
 #[derive(Default, Debug)]
 pub struct Table {
+    /// With their readers in the order of their ids.
     keys: Members<(Bytes, Ids)>,
     /// What they take.
     bytes: usize,
@@ -40,8 +41,10 @@ impl Table {
     /// A client is about to read a key.
     pub fn remember(&mut self, key: &[u8], id: u64) {
         match self.keys.find(key).and_then(|index| self.keys.get_mut(index)) {
-            Some((_, ids)) if ids.contains(&id) => return,
-            Some((_, ids)) => ids.push(id),
+            Some((_, ids)) => {
+                let Err(at) = ids.binary_search(&id) else { return };
+                ids.insert(at, id);
+            }
             None => {
                 self.keys.push((Bytes::copy_from_slice(key), Ids::from_slice(&[id])));
                 self.bytes += KEY_BYTES + key.len();
