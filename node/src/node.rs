@@ -29,6 +29,7 @@ use crate::command::topology::TopologyCache;
 use crate::config::Config;
 use crate::config::live::Live;
 use crate::dispatch::blocking::booths::Booths;
+use crate::dispatch::blocking::lookouts::Lookouts;
 use crate::dispatch::blocking::park::Gauge;
 use crate::env::random::random;
 use crate::env::{Clock, Tick};
@@ -81,6 +82,8 @@ pub struct Node {
     pub parked: Arc<Gauge>,
     /// Under which names those of its own clients are known elsewhere.
     pub booths: Booths,
+    /// Which of them watch for others.
+    pub lookouts: Lookouts,
     /// Its settings.
     pub live: Live,
     /// What is counted.
@@ -156,6 +159,7 @@ impl Node {
             clients: Arc::default(),
             parked: Arc::default(),
             booths: Booths::default(),
+            lookouts: Lookouts::default(),
             live,
             slowlog: SlowLog::default(),
             latency: Latency::default(),

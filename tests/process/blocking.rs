@@ -89,6 +89,28 @@ fn whoever_waits_is_served_in_order_through_every_node() {
 }
 
 #[test]
+fn an_entry_wakes_the_first_consumer_of_each_group_and_no_other() {
+    let cluster = Cluster::start(2);
+    let mut client = cluster.client(0);
+    let mut call = |line: &str| client.call(line).expect("a reply");
+    assert!(call("XGROUP CREATE s g $ MKSTREAM").is_ok() && call("XGROUP CREATE s h $").is_ok());
+    let [first, second, other] = [(1, "g first"), (2, "g second"), (3, "h other")].map(|(count, who)| {
+        let waiter = waiter(&cluster, 1, &format!("XREADGROUP GROUP {who} BLOCK 0 STREAMS s >"));
+        wait_blocked(&cluster, count);
+        waiter
+    });
+    // It would be there again if its command were run.
+    call("XGROUP DELCONSUMER s g second");
+    call("XADD s 1 field value");
+    for served in [first, other] {
+        assert_eq!(served.join().expect("no panic").expect("a reply").items().len(), 1);
+    }
+    assert_eq!(call("XINFO CONSUMERS s g").items().len(), 1);
+    call("XGROUP DESTROY s g");
+    assert!(second.join().expect("no panic").expect("a reply").error().is_some());
+}
+
+#[test]
 fn one_push_serves_a_chain_of_lists() {
     let cluster = Cluster::start(3);
     for index in 0..3 {

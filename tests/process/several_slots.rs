@@ -186,6 +186,37 @@ fn waiting_for_several_slots_ends_by_command_and_with_the_client() {
     }
 }
 
+#[test]
+fn a_primary_has_one_watcher_for_all_workers_of_another_node() {
+    let cluster = Cluster::start(2);
+    let request = format!("BRPOP {} 0\r\n", keys(&cluster, "key").join(" "));
+    let mut workers = [0; 10].map(|index| cluster.client(index));
+    workers.iter_mut().for_each(|one| one.send(request.as_bytes()).expect("sent"));
+    wait_parked(&cluster, 2 * 10);
+    assert_eq!(cluster.client(1).figure("commands_waiting"), 1);
+}
+
+#[test]
+fn all_workers_are_served_when_those_before_them_have_left() {
+    let cluster = Cluster::start(3);
+    let [a, b, c] = &keys(&cluster, "key")[..] else { panic!("three nodes") };
+    let line = format!("BRPOP {a} {b} {c} 0");
+    let mut first = [0, 1, 2].map(|index| cluster.client(index));
+    first.iter_mut().for_each(|one| one.send(format!("{line}\r\n").as_bytes()).expect("sent"));
+    wait_parked(&cluster, 3 * 3);
+    let workers: Vec<_> = (0..30).map(|number| waiter(&cluster, number % 3, &line)).collect();
+    wait_parked(&cluster, 3 * 33);
+    drop(first);
+    wait_blocked(&cluster, 30);
+    let items: Vec<_> = (0..30).map(|number| number.to_string()).collect();
+    for (key, items) in [(a, &items[..1]), (b, &items[1..4]), (c, &items[4..])] {
+        call(&mut cluster.client(0), &format!("LPUSH {key} {}", items.join(" ")));
+    }
+    let taken: BTreeSet<_> = workers.into_iter().map(|one| pair(&one.join().expect("no panic")).1).collect();
+    assert_eq!(taken, BTreeSet::from_iter(items));
+    wait_parked(&cluster, 0);
+}
+
 /// Queues of several slots.
 fn queues() -> Vec<String> {
     (0..7).map(|number| format!("queue{number}")).collect()

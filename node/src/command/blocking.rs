@@ -14,8 +14,8 @@ use korum_protocol::resp::Args;
 use super::args::is;
 use super::string::float::LongDouble;
 use super::{Call, Stop};
+use crate::store::integer;
 use crate::store::waiting::Wanted;
-use crate::store::{EntryRef, integer};
 
 /// How long a command waits; `None`: for ever. To be asked of one that was found right.
 #[must_use]
@@ -68,17 +68,18 @@ pub fn ready_for(args: &Args<'_>) -> Option<Wanted> {
     }
 }
 
-/// `KORUM READY slot LIST|ZSET|ANY key …`: which of the keys is the first that has such a value, or null. Nothing is
-/// taken.
+/// `KORUM READY slot ANY key …`: which of the keys is the first that has a value. With `LIST` or `ZSET`: how many items the
+/// first of that type has; earlier releases tell which it is. Null if there is none. Nothing is taken.
 pub fn ready(call: &mut Call<'_>) {
     let wanted = ready_for(&call.args);
-    let has_it = |&at: &usize| {
-        let value = call.keyspace.peek(call.place(at).key, call.now_ms).map(EntryRef::value);
-        wanted.map_or(value.is_some(), |wanted| wanted.is_met(value))
+    let tell = |at: usize| {
+        let value = call.keyspace.peek(call.place(at).key, call.now_ms)?.value();
+        wanted
+            .as_ref()
+            .map_or(Some(at - READY_KEYS), |wanted| wanted.is_met(Some(value)).then(|| value.items()))
     };
-    let first = (READY_KEYS..call.args.len()).find(has_it);
-    match first.and_then(|first| i64::try_from(first - READY_KEYS).ok()) {
-        Some(first) => call.reply.integer(first),
+    match (READY_KEYS..call.args.len()).find_map(tell) {
+        Some(number) => call.reply.integer(number as i64),
         None => call.reply.null(),
     }
 }
@@ -103,6 +104,17 @@ fn seconds(text: &[u8], now_ms: u64) -> Result<Option<Duration>, Stop> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::testing::Bench;
+
+    #[test]
+    fn who_looks_is_told_which_key_and_who_watches_how_many_items() {
+        Bench::new().expect(&[
+            ("RPUSH b x y z", ":3|"),
+            ("KORUM READY 0 ANY a b", ":1|"),
+            ("KORUM READY 0 LIST a b", ":3|"),
+            ("KORUM READY 0 ZSET a b", "$-1|"),
+        ]);
+    }
 
     #[test]
     fn timeouts_are_seconds_with_fractions() {

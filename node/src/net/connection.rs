@@ -394,7 +394,8 @@ impl Connection {
             if blocking::runs_alone(spec, &args, caller) {
                 blocking::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
             } else {
-                alone::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
+                // Boxed, or each client that waits would hold the room of the largest of these.
+                Box::pin(alone::run(&self.node, spec, &args, caller, &mut asker, &mut self.output)).await;
             }
         };
         let mut is_gone = tokio::select! {

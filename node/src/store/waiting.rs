@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::position::HashPosition;
@@ -18,7 +19,7 @@ use super::value::ValueRef;
 pub struct Ticket(u64);
 
 /// What is waited for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Wanted {
     /// An item of a list.
     ListItem,
@@ -26,22 +27,25 @@ pub enum Wanted {
     Member,
     /// A new entry of a stream.
     Entry,
-    /// A new entry of a stream for a group, and also that the stream, and so the group, is gone.
-    GroupEntry,
+    /// A new entry of a stream for the group of this name, and also that the stream or the group is gone.
+    GroupEntry(Bytes),
 }
 
 impl Wanted {
-    /// All of them.
-    pub const ALL: [Self; 4] = [Self::ListItem, Self::Member, Self::Entry, Self::GroupEntry];
+    /// The least in their order.
+    const FIRST: Self = Self::ListItem;
 
     /// Is it there, in the value of a key?
     #[must_use]
-    pub fn is_met(self, value: Option<ValueRef<'_>>) -> bool {
+    pub fn is_met(&self, value: Option<ValueRef<'_>>) -> bool {
         match (self, value) {
+            (Self::GroupEntry(group), Some(ValueRef::Stream(stream))) => {
+                stream.group(group).is_none_or(|group| group.last_id < stream.top_id())
+            }
             (Self::ListItem, Some(ValueRef::List(_)))
             | (Self::Member, Some(ValueRef::SortedSet(_)))
             | (Self::Entry, Some(ValueRef::Stream(_)))
-            | (Self::GroupEntry, _) => true,
+            | (Self::GroupEntry(_), _) => true,
             (Self::ListItem | Self::Member | Self::Entry, _) => false,
         }
     }
@@ -96,7 +100,7 @@ impl<T> Waiting<T> {
         let all = self.0.get_or_insert_default();
         all.last = Ticket(all.last.0 + 1);
         let keys: SmallVec<[HashPosition; 1]> = keys.into_iter().collect();
-        all.queues.extend(keys.iter().map(|&key| (key, wanted, all.last)));
+        all.queues.extend(keys.iter().map(|&key| (key, wanted.clone(), all.last)));
         all.places.insert(all.last, Place { wanted, keys, who });
         all.last
     }
@@ -106,7 +110,7 @@ impl<T> Waiting<T> {
         let all = self.0.as_mut()?;
         let place = all.places.remove(&ticket)?;
         for &key in &place.keys {
-            all.queues.remove(&(key, place.wanted, ticket));
+            all.queues.remove(&(key, place.wanted.clone(), ticket));
         }
         Some(place.who)
     }
@@ -119,10 +123,21 @@ impl<T> Waiting<T> {
 
     /// The first behind `after` in a queue.
     #[must_use]
-    pub fn next(&self, key: HashPosition, wanted: Wanted, after: Ticket) -> Option<Ticket> {
-        let from = (key, wanted, Ticket(after.0 + 1));
-        let (found, kind, ticket) = *self.0.as_ref()?.queues.range(from..).next()?;
-        ((found, kind) == (key, wanted)).then_some(ticket)
+    pub fn next(&self, key: HashPosition, wanted: &Wanted, after: Ticket) -> Option<Ticket> {
+        let (found, ticket) = self.first_from(key, wanted.clone(), Ticket(after.0 + 1))?;
+        (found == wanted).then_some(ticket)
+    }
+
+    /// What is wanted in the first queue of a key, or in the one `after` another.
+    #[must_use]
+    pub fn next_queue(&self, key: HashPosition, after: Option<Wanted>) -> Option<Wanted> {
+        let (wanted, ticket) = after.map_or((Wanted::FIRST, 0), |wanted| (wanted, u64::MAX));
+        Some(self.first_from(key, wanted, Ticket(ticket))?.0.clone())
+    }
+
+    fn first_from(&self, key: HashPosition, wanted: Wanted, ticket: Ticket) -> Option<(&Wanted, Ticket)> {
+        let (found, wanted, ticket) = self.0.as_ref()?.queues.range((key, wanted, ticket)..).next()?;
+        (*found == key).then_some((wanted, *ticket))
     }
 
     /// The first of whom this is true.
@@ -143,6 +158,13 @@ impl<T> Waiting<T> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    static KINDS: [Wanted; 4] = [
+        Wanted::ListItem,
+        Wanted::Entry,
+        Wanted::GroupEntry(Bytes::new()),
+        Wanted::GroupEntry(Bytes::from_static(b"g")),
+    ];
 
     #[derive(Clone, Debug)]
     enum Step {
@@ -168,7 +190,7 @@ mod tests {
                 match step {
                     Step::Park(keys, kind) => {
                         let positions = keys.iter().map(|&key| HashPosition::new(key));
-                        let ticket = waiting.park(positions, Wanted::ALL[kind], name);
+                        let ticket = waiting.park(positions, KINDS[kind].clone(), name);
                         model.push((ticket, keys, kind, name));
                     }
                     Step::Remove(at) if at < model.len() => {
@@ -179,7 +201,7 @@ mod tests {
                     Step::Remove(_) => {}
                     Step::Serve(key, kind) => {
                         let position = HashPosition::new(key);
-                        let first = waiting.next(position, Wanted::ALL[kind], Ticket::default());
+                        let first = waiting.next(position, &KINDS[kind], Ticket::default());
                         let at = model.iter().position(|place| place.1.contains(&key) && place.2 == kind);
                         prop_assert_eq!(first, at.map(|at| model[at].0));
                         if let Some(at) = at {
@@ -190,10 +212,12 @@ mod tests {
                 }
                 prop_assert_eq!(waiting.len(), model.len());
                 for key in 0..4 {
-                    for kind in 0..4 {
+                    let position = HashPosition::new(key);
+                    let mut queue = waiting.next_queue(position, None);
+                    for (kind, wanted) in KINDS.iter().enumerate() {
                         let mut found = Vec::new();
                         let mut at = Ticket::default();
-                        while let Some(next) = waiting.next(HashPosition::new(key), Wanted::ALL[kind], at) {
+                        while let Some(next) = waiting.next(position, wanted, at) {
                             found.push(next);
                             at = next;
                         }
@@ -202,8 +226,13 @@ mod tests {
                             .filter(|place| place.1.contains(&key) && place.2 == kind)
                             .map(|place| place.0)
                             .collect();
+                        if !expected.is_empty() {
+                            prop_assert_eq!(queue.as_ref(), Some(wanted));
+                            queue = waiting.next_queue(position, queue);
+                        }
                         prop_assert_eq!(found, expected);
                     }
+                    prop_assert_eq!(queue, None);
                 }
             }
         }

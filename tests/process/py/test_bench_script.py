@@ -121,6 +121,10 @@ class Runs(unittest.TestCase):
         self.assertEqual([row[1] for row in rows], [1, 2] * 4)
         self.assertTrue(all(row[2] > 0 for row in rows), rows)
 
+    def test_queues(self):
+        _, told = self.script("queues", "--rounds", 1, "--jobs", 20, "--waiting", 1, 5)
+        self.assertEqual([row[1] for row in told["tables"][0]["rows"]], [1, 5] * 4)
+
     def test_full(self):
         _, told = self.script("full", "--limit", 6, "--sizes", 4000, "--rounds", 1, "--seconds", 0.1)
         [row] = told["tables"][0]["rows"]

@@ -41,7 +41,7 @@ pub use group::{
 pub use info::{INFO_HELP, xinfo_consumers, xinfo_groups, xinfo_stream};
 pub use pending::{xack, xpending};
 pub use range::{xlen, xrange, xrevrange};
-pub use read::{may_wait, xread, xreadgroup};
+pub use read::{group_of, may_wait, xread, xreadgroup};
 pub use trim::xtrim;
 
 /// Ids that one command is about; as many as consumers mostly ask for take no allocation.

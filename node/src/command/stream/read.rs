@@ -31,6 +31,12 @@ pub fn may_wait(args: &Args<'_>, is_group: bool) -> bool {
     Request::parse(args, is_group).is_ok_and(|request| request.blocks)
 }
 
+/// The group of an `XREADGROUP` that is well-formed.
+#[must_use]
+pub fn group_of<'a>(args: &Args<'a>) -> Option<&'a [u8]> {
+    Some(Request::parse(args, true).ok()?.group?.0)
+}
+
 /// What such a command asks for.
 pub(super) struct Request<'a> {
     /// Most entries of each stream; 0: all.

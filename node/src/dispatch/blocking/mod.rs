@@ -1,8 +1,8 @@
 //! Commands that wait until there is something for them: `BLPOP` and kin.
 //!
 //! For: their way from the connection to wherever the partition is, waiting, and all the ways in which waiting ends.
-//! Not here: what happens under the partition's lock (`park`), keys of several slots (`several`), looks without
-//! waiting (`once`), forwarding (`net::forward`), what a command does when there is something (its family).
+//! Not here: what happens under the partition's lock (`park`), keys of several slots (`several`, `lookouts`), looks
+//! without waiting (`once`), forwarding (`net::forward`), what a command does when there is something (its family).
 //!
 //! A command waits at its partition's primary. It is handed back, and sent again with the time that is left, when the
 //! role moves; who waits measures the time. When the connection to the primary breaks, the answer may have been lost
@@ -43,6 +43,7 @@ mod once;
 pub mod park;
 pub mod booths;
 mod several;
+pub mod lookouts;
 pub mod tend;
 
 /// Longest pause before a command that could not run is tried again.
@@ -54,7 +55,7 @@ const FULL: &str = "ERR too many clients wait in blocking commands on this node"
 /// May the command wait?
 #[must_use]
 pub fn may_wait(spec: &CommandSpec, args: &Args<'_>) -> bool {
-    spec.flags.contains(Flags::BLOCKING) && park::wanted(spec.id, args).is_some()
+    spec.flags.contains(Flags::BLOCKING) && park::waits(spec.id, args)
 }
 
 /// Must the command be run between batches? It may wait, or has to be put together from several partitions.
@@ -156,7 +157,7 @@ fn run_now(
     let (mut parser, mut batch) = (RequestParser::unlimited(), Box::new(Batch::new(random())));
     batch.begin(node);
     batch.open(0..request.len(), caller);
-    let may_wait = |args: &Args<'_>| resolve(args).is_ok_and(|spec| park::wanted(spec.id, args).is_some());
+    let may_wait = |args: &Args<'_>| resolve(args).is_ok_and(|spec| park::waits(spec.id, args));
     match parser.whole(request).filter(|args| parking.is_none() || may_wait(args)) {
         Some(args) => {
             batch.tenure = parking.as_ref().and_then(|parking| parking.tenure.clone());
@@ -228,7 +229,7 @@ pub async fn run(
     let _ = asker.client.take_unblock();
     asker.client.set_blocked_bytes(call.request.len() + call.slots.len() * KEY_BYTES);
     let reply = match &several {
-        Some(several) => call.run_several(several, may_wait(spec, args)).await,
+        Some(several) => Box::pin(call.run_several(several, may_wait(spec, args))).await,
         None => call.run().await,
     };
     asker.session.written.extend(call.written.drain(..));
@@ -332,7 +333,7 @@ impl Blocking<'_> {
             Attempt::Executed(batch) if batch.has_pending() => Step::NotExecuted,
             Attempt::Executed(batch) => {
                 let request = self.request.clone();
-                self.settle(*batch, &request, self.node.request_deadline()).await
+                self.settle(batch, &request, self.node.request_deadline()).await
             }
             Attempt::Parked(parked) => self.here(parked).await,
             Attempt::ServedBefore => Step::Reply(self.error(UNKNOWN)),
@@ -358,7 +359,7 @@ impl Blocking<'_> {
         };
         match (answered, over) {
             (Ok(answered), _) => {
-                let mut batch = Batch::new(random());
+                let mut batch = Box::new(Batch::new(random()));
                 batch.adopt(self.node, self.caller, partition, answered);
                 let request = self.request.clone();
                 self.settle(batch, &request, self.node.request_deadline()).await
@@ -369,7 +370,7 @@ impl Blocking<'_> {
     }
 
     /// Waits until what was executed here may be answered.
-    async fn settle(&mut self, mut batch: Batch, request: &Bytes, deadline: Tick) -> Step {
+    async fn settle(&mut self, mut batch: Box<Batch>, request: &Bytes, deadline: Tick) -> Step {
         let step = settle(self.node, &mut batch, request, deadline).await;
         self.written.extend(batch.written_async());
         step

@@ -51,7 +51,7 @@ impl Blocking<'_> {
                 if batch.has_pending() {
                     return Step::NotExecuted;
                 }
-                return self.settle(*batch, request, self.node.clock().now() + patience).await;
+                return self.settle(batch, request, self.node.clock().now() + patience).await;
             }
             Asked::There(pending) => pending,
         };

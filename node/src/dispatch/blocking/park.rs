@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use super::super::caller::Caller;
 use super::super::execute;
 use crate::command::blocking::{READY_KEYS, block_option, ready_for};
-use crate::command::stream::fixed_request;
+use crate::command::stream::{fixed_request, group_of};
 use crate::command::{Allowance, Call, Looks, Names};
 use crate::env::random::Random;
 use crate::net::peer::Tenure;
@@ -40,9 +40,14 @@ const PARKED_BYTES_MAX: usize = 256 << 20;
 /// Keys that one command may wait for.
 const KEYS_MAX: usize = 1 << 16;
 
-/// What a command waits for; `None` for one that does not wait.
+/// Does a command wait if it finds nothing?
 #[must_use]
-pub fn wanted(id: CommandId, args: &Args<'_>) -> Option<Wanted> {
+pub fn waits(id: CommandId, args: &Args<'_>) -> bool {
+    if id == CommandId::XReadGroup { block_option(args).is_some() } else { wanted(id, args).is_some() }
+}
+
+/// What a command that [`waits`] waits for; the name of a group is copied.
+fn wanted(id: CommandId, args: &Args<'_>) -> Option<Wanted> {
     match id {
         CommandId::BlPop
         | CommandId::BrPop
@@ -51,7 +56,7 @@ pub fn wanted(id: CommandId, args: &Args<'_>) -> Option<Wanted> {
         | CommandId::BlMPop => Some(Wanted::ListItem),
         CommandId::BzPopMin | CommandId::BzPopMax | CommandId::BzMPop => Some(Wanted::Member),
         CommandId::XRead => block_option(args).map(|_| Wanted::Entry),
-        CommandId::XReadGroup => block_option(args).map(|_| Wanted::GroupEntry),
+        CommandId::XReadGroup => group_of(args).map(Bytes::copy_from_slice).map(Wanted::GroupEntry),
         CommandId::KorumReady => ready_for(args),
         _ => None,
     }
@@ -74,13 +79,14 @@ pub struct Gauge {
 
 /// A part of what a gauge shows; dropping it gives it back.
 #[derive(Debug)]
-struct Share {
+pub(super) struct Share {
     gauge: Arc<Gauge>,
     bytes: usize,
 }
 
 impl Gauge {
-    fn take(self: &Arc<Self>, bytes: usize) -> Option<Share> {
+    /// For one more command, of so many bytes; `None` if too many wait.
+    pub(super) fn take(self: &Arc<Self>, bytes: usize) -> Option<Share> {
         self.commands.fetch_add(1, Relaxed);
         self.bytes.fetch_add(bytes, Relaxed);
         let share = Share { gauge: Arc::clone(self), bytes };
@@ -188,7 +194,8 @@ impl Parking {
         let mut keys: Vec<HashPosition> = keys.map(|at| keyspace.hash_position(names.at(args, at))).collect();
         keys.sort_unstable();
         keys.dedup();
-        let size = self.request.len() + keys.len() * size_of::<(HashPosition, Wanted, Ticket)>();
+        let name = if let Wanted::GroupEntry(group) = &wanted { group.len() } else { 0 };
+        let size = self.request.len() + name + keys.len() * size_of::<(HashPosition, Wanted, Ticket)>();
         let Some(share) = self.gauge.take(size).filter(|_| keys.len() <= KEYS_MAX) else {
             return Outcome::Full;
         };
@@ -275,6 +282,14 @@ pub struct Ground<'a> {
     pub scripts: &'a Arc<Scripts>,
 }
 
+/// May a write bring anything for those who wait? Not what the consumers of a stream say for each entry: all of its readers
+/// would be run in vain.
+#[must_use]
+pub fn may_serve(id: CommandId) -> bool {
+    use CommandId::*;
+    !matches!(id, XReadGroup | XAck | XClaim | XAutoClaim | XDel | XTrim)
+}
+
 /// Runs whoever waits for what the effects so far may have brought; what they do themselves may bring something for
 /// others. All of it is one step.
 pub fn run_waiting(primary: &mut Primary, ground: &mut Ground<'_>) -> Vec<Run> {
@@ -289,8 +304,10 @@ pub fn run_waiting(primary: &mut Primary, ground: &mut Ground<'_>) -> Vec<Run> {
     let mut next = 0;
     while let Some(&position) = places.get(next) {
         next += 1;
-        for wanted in Wanted::ALL {
-            run_queue(primary, ground, position, wanted, &mut places, &mut done);
+        let mut last = None;
+        while let Some(wanted) = primary.waiting.next_queue(position, last) {
+            run_queue(primary, ground, position, &wanted, &mut places, &mut done);
+            last = Some(wanted);
         }
     }
     done
@@ -300,7 +317,7 @@ fn run_queue(
     primary: &mut Primary,
     ground: &mut Ground<'_>,
     position: HashPosition,
-    wanted: Wanted,
+    wanted: &Wanted,
     places: &mut Vec<HashPosition>,
     done: &mut Vec<Run>,
 ) {
@@ -316,7 +333,6 @@ fn run_queue(
         let before = ground.effects.count();
         match waiter.run(position, wanted, ground) {
             Found::NoValue => return,
-            // What it noted while it found nothing, say that a consumer is there, brings nothing to anybody.
             Found::Nothing => {}
             Found::Something(reply, is_write) => {
                 // Where it took something away itself there is nothing new.
@@ -340,7 +356,7 @@ enum Found {
 }
 
 impl Waiter {
-    fn run(&self, position: HashPosition, wanted: Wanted, ground: &mut Ground<'_>) -> Found {
+    fn run(&self, position: HashPosition, wanted: &Wanted, ground: &mut Ground<'_>) -> Found {
         let mut parser = RequestParser::unlimited();
         let args = parser.whole(&self.request).expect("a request that was parsed before it was parked");
         let Some(mut keys) = keys_of(self.spec, &args) else { return Found::Nothing };

@@ -2,7 +2,8 @@
 //!
 //! For: asking the partitions of the keys what there is, taking from the first key that has something, and watching
 //! all of them while there is nothing.
-//! Not here: keys of one slot (`blocking`), what happens under a partition's lock (`park`).
+//! Not here: keys of one slot (`blocking`), what happens under a partition's lock (`park`), who watches for whom
+//! (`lookouts`).
 //!
 //! Who waits for keys of one slot is served within the step that brings something. Who waits for several slots only
 //! watches (`KORUM READY`): it is told that something is there, and then takes it like anybody else. So nothing is
@@ -30,7 +31,7 @@ use super::super::execute;
 use super::super::route::{Port, Route, route};
 use super::once::Asked;
 use super::park::{Parked, is_nothing};
-use super::{Attempt, Blocking, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle};
+use super::{Attempt, Blocking, FULL, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle};
 use crate::command::LENGTHY_BYTES;
 use crate::command::args::is;
 use crate::env::Tick;
@@ -270,8 +271,14 @@ impl Blocking<'_> {
     async fn watch_all(&mut self, several: &Several, unseen: Vec<&Part>) -> Rope {
         let (node, caller) = (self.node, self.caller);
         self.client.set_flag(Flag::Blocked, true);
-        let mut watchers: Vec<Watcher<'_>> =
-            several.parts.iter().map(|part| watcher(node, caller, part)).collect();
+        let watcher = |part| -> Watcher<'_> {
+            if several.takes {
+                Box::pin(watch_in_line(node, caller, part))
+            } else {
+                Box::pin(watch(node, caller, part))
+            }
+        };
+        let mut watchers: Vec<_> = several.parts.iter().map(watcher).collect();
         let mut told = VecDeque::new();
         let over = loop {
             let Some((at, reply)) = told.pop_front() else {
@@ -295,12 +302,12 @@ impl Blocking<'_> {
             watchers[at] = match step {
                 Step::Reply(reply) if !is_nothing(reply.copied()) => return reply,
                 // Somebody was faster.
-                Step::Reply(_) => watcher(node, caller, part),
+                Step::Reply(_) => watcher(part),
                 // Where a copy does not answer, there may be reads and no writes: without a pause the two would take
                 // turns, and nobody else this thread.
                 Step::NotExecuted | Step::Over(_) => Box::pin(async move {
                     node.changed_within(LOOK_AGAIN).await;
-                    watch(node, caller, part).await
+                    watch_in_line(node, caller, part).await
                 }),
             };
         };
@@ -318,8 +325,19 @@ impl Blocking<'_> {
 /// Tells what came to one part.
 type Watcher<'a> = Pin<Box<dyn Future<Output = Rope> + Send + 'a>>;
 
-fn watcher<'a>(node: &'a Arc<Node>, caller: Caller, part: &'a Part) -> Watcher<'a> {
-    Box::pin(watch(node, caller, part))
+/// As [`watch`], for a command that takes: behind others of this node that do the same.
+async fn watch_in_line(node: &Arc<Node>, caller: Caller, part: &Part) -> Rope {
+    let (post, word) = node.lookouts.join(&part.watch, caller);
+    if let Some(word) = word {
+        let Some(_share) = node.parked.take(part.watch.len()) else { return error(caller, FULL) };
+        if let Ok(reply) = word.await {
+            return reply;
+        }
+    }
+    // Boxed, since few of those who wait come so far.
+    let reply = Box::pin(watch(node, caller, part)).await;
+    post.pass_on(&reply);
+    reply
 }
 
 /// The first that tells something, and what; it is silent from then on.
