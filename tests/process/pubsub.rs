@@ -51,6 +51,26 @@ fn publish(port: u16, publisher: usize) -> Vec<i64> {
 }
 
 #[test]
+fn messages_of_a_transaction_keep_their_order_and_their_places_in_the_reply() {
+    let cluster = Cluster::start(2);
+    let (mut listener, mut client) = (listener(cluster.nodes[1].client, "SUBSCRIBE news"), cluster.client(0));
+    let mut replies = Vec::new();
+    ask(&mut client, "MULTI");
+    for number in 0..150 {
+        let digits = if number == 100 { 10_000 } else { 1 };
+        ask(&mut client, "INCR count");
+        client
+            .send(&encode(&[b"PUBLISH", b"news", format!("0 {number:0digits$}").as_bytes()]))
+            .expect("sent");
+        client.reply().expect("queued");
+        ask(&mut client, "PUBLISH unheard word");
+        replies.extend([number + 1, 1, 0].map(Reply::Integer));
+    }
+    assert_eq!(ask(&mut client, "EXEC").items(), replies);
+    assert_eq!(gather(&mut listener, 150)[0], Vec::from_iter(0..150));
+}
+
+#[test]
 fn messages_of_every_node_reach_every_node_in_order() {
     let _alone = alone();
     let cluster = Cluster::start(3);

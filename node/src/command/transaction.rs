@@ -30,11 +30,11 @@ const TOO_MUCH: &str = "ERR the transaction changes too much at once; split it i
 /// `KORUM WATCH slot key …`: where the partition stands, and how often databases were swapped, as
 /// `[era, sequence, swaps]`.
 pub fn watch(call: &mut Call<'_>, history: &mut History) {
-    history.watch();
     // What is expired goes now: it is gone already for whoever watches it.
     for at in 3..call.args.len() {
         let place = call.place(at);
         call.keyspace.look(place, call.now_ms, call.effects);
+        history.watch_place(place.position, history.sequence() + call.effects.count() as u64);
     }
     let Some(position) = history.position() else { return call.reply.error(SYNTAX_ERROR) };
     call.reply.array(3);

@@ -146,6 +146,19 @@ fn a_watched_key_that_expires_has_changed_whether_or_not_it_was_removed() {
 }
 
 #[test]
+fn a_watch_outlasts_any_number_of_writes_to_other_keys() {
+    let mut room = Room::new(8);
+    room.exec(&[], &["SET a expired PX 1"]);
+    room.now_ms += 2;
+    let early = [room.watch("a")];
+    room.exec(&[], &["INCR b"; 100]);
+    assert_eq!(room.exec(&early, &["SET a 1"]), "*1|+OK|");
+    let late = [room.watch("a")];
+    room.exec(&[], &["INCR b"; 100]);
+    assert_eq!([room.exec(&early, &[]), room.exec(&late, &[])], ["*-1|", "*0|"]);
+}
+
+#[test]
 fn doubt_is_a_change() {
     let mut room = Room::new(2);
     let watched = room.watch("a");
@@ -192,7 +205,7 @@ fn deeds() -> impl Strategy<Value = Vec<Deed>> {
 proptest! {
     /// The model keeps, for each key, its content and how often it changed.
     #[test]
-    fn a_unit_runs_only_if_no_watched_key_has_changed(deeds in deeds(), backlog_max in 0..12_usize) {
+    fn a_unit_runs_only_if_no_watched_key_has_changed(deeds in deeds(), backlog_max in 0..24_usize) {
         let mut room = Room::new(backlog_max);
         let mut changes: BTreeMap<u8, u64> = BTreeMap::new();
         let mut deadlines: BTreeMap<u8, u64> = BTreeMap::new();

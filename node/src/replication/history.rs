@@ -4,13 +4,14 @@
 //! position that lies on both paths they had the same content, and since then each has changed only at the places
 //! that its *backlog* names. So the present state of those places brings one copy to where the other stands, whether
 //! it is behind, ahead or both.
-//! Not here: who tells whom (`primary`, `replica`), what stands at a place (`store::stream`).
+//! Not here: who tells whom (`primary`, `replica`), what stands at a place (`store::stream`), watched places (`untouched`).
 
 use std::collections::VecDeque;
 
 use korum_protocol::id::{Epoch, Position};
 use smallvec::SmallVec;
 
+use super::untouched::Untouched;
 use crate::store::HashPosition;
 use crate::store::gather::Mover;
 
@@ -19,16 +20,22 @@ pub type Path = SmallVec<[Position; 2]>;
 
 /// Eras of a path that are remembered: what lies further back is streamed.
 pub const PATH_MAX: usize = 8;
+/// There is room for one watched place beside so many effects of the backlog, which take more memory than it does.
+const EFFECTS_PER_WATCHED: usize = 8;
+/// Watched places that are remembered at most: each new one is compared with all.
+const PLACES_MAX: usize = 256;
 
 /// One copy's path and backlog.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct History {
     /// Empty: nothing is known of the content.
     path: Path,
     /// Where the last effects took place, the latest at the end; each counts one position.
     backlog: VecDeque<HashPosition>,
+    /// Of the era in which it stands.
+    untouched: Option<Box<Untouched>>,
     /// Most effects that are remembered.
-    backlog_max: usize,
+    backlog_max: u32,
     /// Others may have copies that are to be brought up to date one day.
     is_kept: bool,
     /// Somebody has watched a key since the process began.
@@ -39,12 +46,17 @@ impl History {
     /// Of a copy of which nothing is known, and which will remember so many effects.
     #[must_use]
     pub fn new(backlog_max: usize) -> Self {
-        Self { path: Path::new(), backlog: VecDeque::new(), backlog_max, is_kept: false, is_watched: false }
+        let mut history = Self::default();
+        history.set_backlog_max(backlog_max);
+        history
     }
 
     /// From now on it remembers so many effects.
     pub fn set_backlog_max(&mut self, backlog_max: usize) {
-        self.backlog_max = backlog_max;
+        if backlog_max < self.backlog_max as usize {
+            self.untouched = None;
+        }
+        self.backlog_max = backlog_max.try_into().unwrap_or(u32::MAX);
         if self.backlog.capacity() > backlog_max {
             self.backlog.drain(..self.backlog.len().saturating_sub(backlog_max));
             self.backlog.shrink_to_fit();
@@ -69,10 +81,11 @@ impl History {
         &self.path
     }
 
-    /// Memory of the backlog, bytes.
+    /// Memory of the backlog and of watched places, bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.backlog.capacity() * size_of::<HashPosition>()
+            + self.untouched.as_deref().map_or(0, Untouched::memory_bytes)
     }
 
     /// Moves the backlog, if it is scattered.
@@ -93,11 +106,24 @@ impl History {
         self.is_watched = true;
     }
 
+    /// The same, for the key at a place from a `sequence` of this era on, which is not in the past. Of that place it tries to
+    /// know also what the backlog no longer does.
+    pub fn watch_place(&mut self, place: HashPosition, sequence: u64) {
+        self.watch();
+        let most = (self.backlog_max as usize / EFFECTS_PER_WATCHED).min(PLACES_MAX);
+        self.untouched.get_or_insert_default().watch(place, sequence, most);
+    }
+
     /// Certainly no effect took place at `place` since `position`. False on any doubt: the position is not on this
-    /// path, the backlog does not reach back, something happened everywhere.
+    /// path, nothing reaches back to it, something happened everywhere.
     #[must_use]
     pub fn is_untouched_since(&self, position: Position, place: HashPosition) -> bool {
-        self.since(position).is_some_and(|mut places| places.all(|touched| touched != place))
+        let first = self.untouched.as_ref().and_then(|untouched| untouched.since(place));
+        let covers = |(first, now): (u64, Position)| {
+            now.era == position.era && (first..=now.sequence).contains(&position.sequence)
+        };
+        first.zip(self.position()).is_some_and(covers)
+            || self.since(position).is_some_and(|mut places| places.all(|touched| touched != place))
     }
 
     /// This copy is its partition's primary from now on: its content is where the era begins.
@@ -109,12 +135,16 @@ impl History {
             self.path.remove(0);
         }
         self.path.push(Position { era, sequence: 0 });
+        self.untouched = None;
     }
 
     /// An effect took place at `place`; `None`: everywhere.
     pub fn step(&mut self, place: Option<HashPosition>) {
         let Some(last) = self.path.last_mut() else { return };
         last.sequence += 1;
+        if let Some(untouched) = &mut self.untouched {
+            untouched.touch(place, last.sequence);
+        }
         match place {
             Some(place) if (self.is_kept || self.is_watched) && self.backlog_max > 0 => {
                 self.remember(place);
@@ -126,7 +156,7 @@ impl History {
     /// The content is not that of any position any more.
     pub fn forget(&mut self) {
         self.path.clear();
-        self.backlog = VecDeque::new();
+        (self.backlog, self.untouched) = (VecDeque::new(), None);
     }
 
     /// The content was replaced by that of a copy with this path.
@@ -186,23 +216,25 @@ impl History {
     pub fn follow(&mut self, common: Position, path: &[Position], steps: &[HashPosition]) {
         let own = self.steps_since(common).unwrap_or(usize::MAX);
         self.backlog.truncate(self.backlog.len().saturating_sub(own));
+        self.untouched = None;
         self.path.clear();
         self.path.extend_from_slice(path);
         self.remember_last(steps);
     }
 
     fn remember_last(&mut self, steps: &[HashPosition]) {
-        for &step in &steps[steps.len().saturating_sub(self.backlog_max)..] {
+        for &step in &steps[steps.len().saturating_sub(self.backlog_max as usize)..] {
             self.remember(step);
         }
     }
 
     fn remember(&mut self, place: HashPosition) {
-        if self.backlog.len() >= self.backlog_max {
+        let most = self.backlog_max as usize;
+        if self.backlog.len() >= most {
             self.backlog.pop_front();
         } else if self.backlog.len() == self.backlog.capacity() {
             // Twice as much, but never more than may be kept.
-            let more = self.backlog.len().max(4).min(self.backlog_max - self.backlog.len());
+            let more = self.backlog.len().max(4).min(most - self.backlog.len());
             self.backlog.reserve_exact(more);
         }
         self.backlog.push_back(place);

@@ -96,11 +96,16 @@ proptest! {
                 }
                 Deed::Write(..) | Deed::CatchUp(..) => {}
             }
-            for copy in &copies {
+            for copy in &mut copies {
                 let Some(position) = copy.history.position() else { continue };
                 prop_assert!(copy.history.path().len() <= PATH_MAX);
                 let known = *contents.entry(position).or_insert(copy.content);
                 prop_assert_eq!(known, copy.content, "at {:?}", position);
+                for (&then, content) in &contents {
+                    let is_untouched = copy.history.is_untouched_since(then, HashPosition::new(0));
+                    prop_assert!(!is_untouched || content[0] == copy.content[0], "since {:?}", then);
+                }
+                copy.history.watch_place(HashPosition::new(0), position.sequence);
             }
         }
     }

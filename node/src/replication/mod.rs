@@ -8,6 +8,7 @@ mod aside;
 pub mod effect;
 pub mod follow;
 pub mod history;
+mod untouched;
 pub mod copies;
 pub mod progress;
 mod feed;

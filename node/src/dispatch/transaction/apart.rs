@@ -7,6 +7,7 @@
 //!
 //! Commands without keys are not a part of the atomic step: they see what the unit did, and what came after it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -33,6 +34,10 @@ use crate::executor::{Effort, aside_if};
 use crate::node::Node;
 use crate::store::Source;
 use crate::store::database::stored;
+
+/// Messages of a transaction that go to the other nodes together, and the bytes of each.
+const MESSAGES_AT_ONCE: usize = 64;
+const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
 /// Must the command be run between batches, given what was queued?
 #[must_use]
@@ -210,7 +215,7 @@ async fn ask(
     reply_of(node, &mut batch, &[], asker).await
 }
 
-/// Waits for the only command of a batch.
+/// Waits for the commands of a batch; their replies.
 pub(in crate::dispatch) async fn reply_of(
     node: &Arc<Node>,
     batch: &mut Batch,
@@ -236,6 +241,13 @@ pub(super) struct Keyless {
     pub bytes: usize,
 }
 
+impl Keyless {
+    fn push(&mut self, reply: Rope) {
+        self.bytes += reply.len();
+        self.replies.push(reply);
+    }
+}
+
 /// Runs those commands, behind the unit of `partition` if there was one.
 pub(super) async fn run_keyless(
     node: &Arc<Node>,
@@ -244,12 +256,22 @@ pub(super) async fn run_keyless(
     asker: &mut Asker<'_>,
 ) -> Keyless {
     let (mut keyless, mut effort) = (Keyless::default(), Effort::default());
-    for command in taken.commands().iter().filter(|command| command.slot.is_none()) {
-        let (began, mut reply) = (node.clock().now(), Rope::new());
-        run_here(node, command, in_one_piece(taken.request(command)).await, partition, asker, &mut reply)
-            .await;
-        keyless.bytes += reply.len();
-        keyless.replies.push(reply);
+    let commands: Vec<_> = taken.commands().iter().filter(|command| command.slot.is_none()).collect();
+    let is_short_message = |command: &Queued| {
+        matches!(command.spec.id, CommandId::Publish | CommandId::SPublish)
+            && command.bytes() <= MESSAGE_BYTES_MAX
+    };
+    let runs = commands.chunk_by(|one, next| is_short_message(one) && is_short_message(next));
+    for together in runs.flat_map(|run| run.chunks(MESSAGES_AT_ONCE)) {
+        let began = node.clock().now();
+        if let [command] = together {
+            let (request, mut reply) = (in_one_piece(taken.request(command)).await, Rope::new());
+            run_here(node, command, request, partition, asker, &mut reply).await;
+            keyless.push(reply);
+        } else {
+            let mut replies = publish_together(node, taken, together, asker).await;
+            together.iter().for_each(|_| keyless.push(split_reply(&mut replies)[..].into()));
+        }
         effort.add(node.clock().now().since(began));
         effort.rest().await;
     }
@@ -276,13 +298,42 @@ async fn run_here(
     let mut batch = Batch::new(random());
     batch.begin(node);
     batch.set_source(Source::of(request.clone()));
-    batch.open(0..request.len(), caller);
-    let view = node.view();
-    asker.session.is_executing = true;
-    keyless::run(&mut batch, node, &view, command.spec, &args, caller, asker);
-    asker.session.is_executing = false;
-    batch.means.looks.ran(command.spec.id, batch.ends_with_error());
+    run_in(&mut batch, node, command.spec, 0..request.len(), &args, asker);
     *out = reply_of(node, &mut batch, &request, asker).await;
+}
+
+/// Runs commands that publish as one batch, which waits once for the other nodes; their replies, one after the other.
+async fn publish_together(
+    node: &Arc<Node>,
+    taken: &Taken,
+    commands: &[&Queued],
+    asker: &mut Asker<'_>,
+) -> Bytes {
+    let (mut batch, mut parser) = (Batch::new(random()), RequestParser::unlimited());
+    batch.begin(node);
+    for command in commands {
+        let request = taken.request(command).into_bytes();
+        let args = parser.whole(&request).expect("a request that was parsed before it was queued");
+        run_in(&mut batch, node, command.spec, 0..0, &args, asker);
+    }
+    reply_of(node, &mut batch, &[], asker).await.into_bytes()
+}
+
+/// Opens a command without keys, whose `request` stands there in the batch's input, and runs it.
+fn run_in(
+    batch: &mut Batch,
+    node: &Arc<Node>,
+    spec: &'static CommandSpec,
+    request: Range<usize>,
+    args: &Args<'_>,
+    asker: &mut Asker<'_>,
+) {
+    let caller = asker.session.caller(node.config().cluster.consistency);
+    batch.open(request, caller);
+    asker.session.is_executing = true;
+    keyless::run(batch, node, &node.view(), spec, args, caller, asker);
+    asker.session.is_executing = false;
+    batch.means.looks.ran(spec.id, batch.ends_with_error());
 }
 
 #[cfg(test)]

@@ -88,6 +88,12 @@ pub struct Queued {
 }
 
 impl Queued {
+    /// What its arguments take, encoded.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bulks.len()
+    }
+
     /// It removes all keys, those of the transaction's partition included.
     #[must_use]
     pub fn flushes(&self) -> bool {
