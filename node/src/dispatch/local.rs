@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use korum_protocol::command::{CommandSpec, Flags};
+use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::map::PartitionId;
 use korum_protocol::peer::piece::PIECE_BYTES;
@@ -255,7 +255,7 @@ impl Batch {
         let has_effects = self.effects.count() > 0;
         self.effort += EFFECT * self.effects.steps() as u32;
         let mut waited = Vec::new();
-        if is_write && has_effects && !primary.waiting.is_empty() {
+        if is_write && has_effects && !primary.waiting.is_empty() && park::may_serve(spec.id) {
             let mut ground = Ground {
                 keyspace: &mut partition.keyspace,
                 now_ms: self.means.now_ms,
@@ -285,7 +285,7 @@ impl Batch {
         self.operations.push(Operation { command, partition: id, position, is_write });
         waited.into_iter().for_each(|one| one.answer(primary, position, self.run));
         (self.executed_by, self.is_confirmed) = (self.run, false);
-        if !has_effects && !is_command_write {
+        if !has_effects && !is_command_write && spec.id != CommandId::KorumWatch {
             guard.spare_the_count();
         }
         true
@@ -373,7 +373,7 @@ impl Batch {
 
     #[inline]
     fn is_promised(&self, which: Which) -> bool {
-        self.room_made_for(which).is_some_and(|made| made.is_promised)
+        self.room_made_for(which).is_some_and(|made| made.promises.are_complete())
     }
 
     /// Is it not run at all without room? Any single command that has asked for scratch is one that adds.

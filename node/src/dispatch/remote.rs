@@ -169,9 +169,12 @@ impl Batch {
 
     /// Sent again, a read would see what a later command of its own connection has written.
     fn give_up_overtaken(&mut self, tasks: &[usize]) {
+        let mut writers = None;
         for &at in tasks {
             let task = &self.tasks[at];
-            if task.state == TaskState::Pending && self.is_written_after(task.command, task.partition) {
+            if task.state == TaskState::Pending
+                && writers.get_or_insert_with(|| self.writers()).follow(task.command, task.partition)
+            {
                 self.fail_task(at, Failure::Down);
             }
         }

@@ -3,7 +3,7 @@
 //! For: what only read, and whose reply may be outdated by now, wherever its partition is.
 //! Not here: who decides that (`settle`), putting the new replies in (`net::connection`).
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use super::batch::Batch;
 use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
 use super::forwarded::is_unit;
-use super::parts::{Operation, Task, TaskRequest, TaskState};
+use super::parts::{Task, TaskRequest, TaskState};
 use super::{everywhere, own};
 use crate::env::Tick;
 use crate::env::random::random;
@@ -40,9 +40,9 @@ impl Batch {
         input: &[u8],
         deadline: Tick,
     ) -> HashMap<usize, Rope> {
-        let mut replies = HashMap::new();
+        let (mut replies, writers) = (HashMap::new(), self.writers());
         for command in commands {
-            if self.is_followed_by_write(command) {
+            if self.is_followed_by_write(command, &writers) {
                 continue;
             }
             let (range, caller) = self.request(command);
@@ -94,22 +94,28 @@ impl Batch {
 
     /// A later command of the batch wrote to a partition that this one is about: run again, it would see what
     /// its client sent after it.
-    fn is_followed_by_write(&self, command: usize) -> bool {
+    fn is_followed_by_write(&self, command: usize, writers: &Writers) -> bool {
         let executed = self.operations.iter().filter(|it| it.command == command).map(|it| it.partition);
         let tasks = self.tasks.iter().filter(|it| it.command == command).map(|it| it.partition);
-        executed.chain(tasks).any(|partition| self.is_written_after(command, partition))
+        executed.chain(tasks).any(|partition| writers.follow(command, partition))
     }
 
-    /// May a later command have written to the partition?
-    pub(super) fn is_written_after(&self, command: usize, partition: PartitionId) -> bool {
-        let here = |it: &Operation| it.is_write && it.command > command && it.partition == partition;
-        let elsewhere = |it: &Task| {
-            it.command > command
-                && it.partition == partition
-                && it.state != TaskState::Pending
-                && it.spec.flags.contains(Flags::WRITE)
-        };
-        self.operations.iter().any(here) || self.tasks.iter().any(elsewhere)
+    /// Which commands may have written so far.
+    pub(super) fn writers(&self) -> Writers {
+        let may_have = |it: &&Task| it.state != TaskState::Pending && it.spec.flags.contains(Flags::WRITE);
+        let here = self.operations.iter().filter(|it| it.is_write).map(|it| (it.partition, it.command));
+        let elsewhere = self.tasks.iter().filter(may_have).map(|it| (it.partition, it.command));
+        Writers(here.chain(elsewhere).collect())
+    }
+}
+
+/// Partitions, and commands of a batch that may have written to them.
+pub(super) struct Writers(BTreeSet<(PartitionId, usize)>);
+
+impl Writers {
+    /// Is a later command than this among those of the partition?
+    pub(super) fn follow(&self, command: usize, partition: PartitionId) -> bool {
+        self.0.range((partition, command + 1)..=(partition, usize::MAX)).next().is_some()
     }
 }
 

@@ -19,7 +19,7 @@ use crate::node::Node;
 use crate::replication::follow::STORED_TIMES;
 use crate::replication::link::Link;
 use crate::replication::primary::Primary;
-use crate::replication::promise::{self, ASKING_BYTES_MIN, Demand, Promise, Unanswered};
+use crate::replication::promise::{self, ASKING_BYTES_MIN, Demand, Promises};
 use crate::store::Source;
 use crate::store::limit::{Coming, OUT_OF_MEMORY_THERE, Pin, Room, Scratch};
 
@@ -54,11 +54,8 @@ pub(super) struct RoomMade {
     pub which: Which,
     /// Bytes that the command is known to bring, and has room for here.
     growth: usize,
-    /// All copies that were to be asked have said that they have room.
-    pub is_promised: bool,
     refusal: Option<&'static str>,
-    _promises: Vec<Promise>,
-    _unanswered: Vec<Unanswered>,
+    pub promises: Promises,
     pub scratch: Scratch,
 }
 
@@ -97,26 +94,17 @@ impl Need {
     pub(super) async fn meet(&self, node: &Arc<Node>) -> RoomMade {
         let (promises, scratch, refusal) = match self.make(node).await {
             Ok((promises, scratch)) => (promises, scratch, None),
-            Err(why) => (Vec::new(), Scratch::default(), Some(why)),
+            Err(why) => (Promises::default(), Scratch::default(), Some(why)),
         };
-        let asked = self.copies.as_ref().filter(|_| refusal.is_none()).map_or(&[][..], |(links, _)| links);
-        RoomMade {
-            which: self.which,
-            growth: scratch.bytes().min(self.growth),
-            is_promised: self.copies.as_ref().is_some_and(|(links, _)| links.len() == promises.len()),
-            refusal,
-            _unanswered: Unanswered::among(asked, &promises),
-            _promises: promises,
-            scratch,
-        }
+        RoomMade { which: self.which, growth: scratch.bytes().min(self.growth), refusal, promises, scratch }
     }
 
-    async fn make(&self, node: &Arc<Node>) -> Result<(Vec<Promise>, Scratch), &'static str> {
+    async fn make(&self, node: &Arc<Node>) -> Result<(Promises, Scratch), &'static str> {
         Ok((self.ask_copies(node).await?, Scratch::for_result(node, self.scratch).await?))
     }
 
-    async fn ask_copies(&self, node: &Arc<Node>) -> Result<Vec<Promise>, &'static str> {
-        let Some((links, demand)) = &self.copies else { return Ok(Vec::new()) };
+    async fn ask_copies(&self, node: &Arc<Node>) -> Result<Promises, &'static str> {
+        let Some((links, demand)) = &self.copies else { return Ok(Promises::default()) };
         // Others would take the room that was made for it here.
         let _request = Coming::new(node, self.request_bytes);
         let patience = node.config().limits.patience(self.request_bytes) / ASKING_PART;
@@ -163,7 +151,9 @@ pub(super) fn room_for(
         here => here,
     };
     match here {
-        Room::Enough if !made.is_some_and(|made| made.is_promised) => node.room_on_copies(id, bytes),
+        Room::Enough if !made.is_some_and(|made| made.promises.are_complete()) => {
+            node.room_on_copies(id, bytes)
+        }
         here => here,
     }
 }

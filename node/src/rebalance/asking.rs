@@ -102,7 +102,7 @@ async fn send_if_promised(node: &Node, stream: &Stream, bytes: usize) -> Outcome
     let Some(promises) = promise::ask(std::slice::from_ref(&stream.link), demand, PATIENCE).await else {
         return Outcome::Refused;
     };
-    if promises.is_empty() {
+    if !promises.are_complete() {
         return Outcome::Void;
     }
     let Some(mut held) = node.store().lock_unless_occupied(stream.partition) else { return Outcome::Void };

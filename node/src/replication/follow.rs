@@ -100,26 +100,20 @@ async fn follow_frames(
                 return Err("maxmemory leaves no room for what is written to copies that catch up".into());
             }
             match frame.kind {
-                MESSAGES => {
-                    let applying = apply_frame(node, sender, tenure, frame.body, false);
-                    let applied =
-                        with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
-                    last.small = applied.told(&mut compared);
-                    is_due = true;
-                }
-                // In its order here as well, since nothing before it is under way; and a client waits for it.
-                LARGE_MESSAGES if !aside.is_busy() && is_short_write(node.store(), &frame.body) => {
-                    let applying = apply_frame(node, sender, tenure, frame.body, false);
-                    let applied =
-                        with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
-                    last.large = applied.told(&mut compared);
-                    is_due = true;
-                }
-                LARGE_MESSAGES => {
+                LARGE_MESSAGES if aside.is_busy() || !is_short_write(node.store(), &frame.body) => {
                     is_due |= arrivals.note(connection.reader.begun());
                     let coming =
                         (frame.body.len() > PIECE_BYTES).then(|| Coming::new(node, frame.body.len()));
                     aside.take(frame.body, coming);
+                }
+                // A short write of the large lane is in its order here too, since nothing is aside.
+                MESSAGES | LARGE_MESSAGES => {
+                    let applying = apply_frame(node, sender, tenure, frame.body, false);
+                    let applied =
+                        with_signs_of_life(node, sender, applying, &mut connection.writer, last).await?;
+                    let lane = if frame.kind == MESSAGES { &mut last.small } else { &mut last.large };
+                    *lane = applied.told(&mut compared);
+                    is_due = true;
                 }
                 DEMAND => pledge.hear(node, &frame.body).map_err(|error| error.to_string())?,
                 kind => return Err(format!("unexpected frame of kind {kind}")),

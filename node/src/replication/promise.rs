@@ -79,23 +79,31 @@ struct Talk {
 }
 
 /// Room at one replica. It is free again when this is dropped and what was appended until then is applied.
-pub struct Promise {
+struct Promise {
     link: Arc<Link>,
     _turn: OwnedMutexGuard<()>,
 }
 
-/// A write runs although a replica has not said whether it has room. Until this is dropped, that one is sent nothing
+/// What the replicas of a write have said. To be kept until it has run.
+#[derive(Default)]
+pub struct Promises {
+    given: Vec<Promise>,
+    unanswered: Vec<Unanswered>,
+}
+
+impl Promises {
+    /// Were some asked, and have all said that they have room?
+    #[must_use]
+    pub fn are_complete(&self) -> bool {
+        !self.given.is_empty() && self.unanswered.is_empty()
+    }
+}
+
+/// A write runs although a replica has not said whether it has room. Until this is dropped, that one is sent no write
 /// that nobody waits for.
-pub struct Unanswered(Arc<Link>);
+struct Unanswered(Arc<Link>);
 
 impl Unanswered {
-    /// One for each link that was asked and has given none of the promises.
-    #[must_use]
-    pub fn among(asked: &[Arc<Link>], promises: &[Promise]) -> Vec<Self> {
-        let owes = |link: &&Arc<Link>| promises.iter().all(|promise| !Arc::ptr_eq(&promise.link, link));
-        asked.iter().filter(owes).map(Self::on).collect()
-    }
-
     fn on(link: &Arc<Link>) -> Self {
         link.asker.unanswered.fetch_add(1, Relaxed);
         Self(Arc::clone(link))
@@ -110,21 +118,22 @@ impl Drop for Unanswered {
 
 /// Asks the peers of these links for so long at most; `None` if one has no room. One that does not answer gives no promise.
 /// Safe to drop.
-pub async fn ask(links: &[Arc<Link>], demand: Demand, patience: Duration) -> Option<Vec<Promise>> {
+pub async fn ask(links: &[Arc<Link>], demand: Demand, patience: Duration) -> Option<Promises> {
     // In one order at all nodes, or two writes could each have the turn that the other waits for.
     let mut links: Vec<_> = links.iter().collect();
     links.sort_by_key(|link| link.peer);
-    let (mut promises, deadline) = (Vec::new(), Instant::now() + patience);
-    for link in links {
+    let (mut given, deadline) = (Vec::new(), Instant::now() + patience);
+    for link in &links {
         tokio::select! {
             biased;
             () = link.broken() => {}
-            promise = Promise::of(link, demand) => promises.push(promise?),
+            promise = Promise::of(link, demand) => given.push(promise?),
             () = silence(link) => {}
             () = sleep_until(deadline) => break,
         }
     }
-    Some(promises)
+    links.retain(|link| given.iter().all(|promise| !Arc::ptr_eq(&promise.link, link)));
+    Some(Promises { given, unanswered: links.into_iter().map(Unanswered::on).collect() })
 }
 
 /// Waits until the peer falls silent.
@@ -292,7 +301,7 @@ mod tests {
     }
 
     async fn promised(links: &[Arc<Link>]) -> usize {
-        ask(links, DEMAND, PATIENCE).await.expect("none refuses").len()
+        ask(links, DEMAND, PATIENCE).await.expect("none refuses").given.len()
     }
 
     async fn next_word(link: &Link) -> Word {
@@ -340,9 +349,9 @@ mod tests {
         links[0].break_off();
         let (promises, ()) = tokio::join!(ask(&links, DEMAND, PATIENCE), answer(&links[2], true));
         assert_eq!(began.elapsed(), SILENCE);
-        let unanswered = Unanswered::among(&links, &promises.expect("none refuses"));
+        assert!(!promises.as_ref().expect("none refuses").are_complete());
         assert_eq!(links.each_ref().map(|link| link.asker.is_unanswered()), [true, true, false]);
-        drop(unanswered);
+        drop(promises);
         assert!(!links[1].asker.is_unanswered());
     }
 
