@@ -77,6 +77,8 @@ impl Post<'_> {
     /// serves the keys holds for all, any other error for it alone.
     pub(super) fn pass_on(self, reply: &Rope) {
         let items = match integer(reply.copied()) {
+            // Of an earlier release, which does not count.
+            Some(0) => usize::MAX,
             Some(items) => items.try_into().unwrap_or(0),
             None if reply.copied().starts_with(b"-CLUSTERDOWN") => usize::MAX,
             None => 0,
@@ -118,7 +120,7 @@ mod tests {
     #[test]
     fn as_many_are_told_as_there_are_items_and_all_of_a_cluster_that_is_down() {
         for (reply, outcome) in [
-            (":0", "L.."),
+            (":0", "ttt"),
             (":1", "L.."),
             (":3", "ttL"),
             (":9", "ttt"),

@@ -282,12 +282,12 @@ pub struct Ground<'a> {
     pub scripts: &'a Arc<Scripts>,
 }
 
-/// May a write bring anything for those who wait? Not what the consumers of a stream say for each entry: all of its readers
-/// would be run in vain.
+/// May a write bring anything for those who wait? Not what the consumers of a stream say for each entry, unless it has found
+/// the stream expired: all of its readers would be run in vain.
 #[must_use]
-pub fn may_serve(id: CommandId) -> bool {
+pub fn may_serve(id: CommandId, has_ended_key: bool) -> bool {
     use CommandId::*;
-    !matches!(id, XReadGroup | XAck | XClaim | XAutoClaim | XDel | XTrim)
+    has_ended_key || !matches!(id, XReadGroup | XAck | XClaim | XAutoClaim | XDel | XTrim)
 }
 
 /// Runs whoever waits for what the effects so far may have brought; what they do themselves may bring something for
