@@ -105,6 +105,22 @@ fn a_script_that_grows_without_end_is_refused_within_the_tenth() {
 }
 
 #[test]
+fn a_script_that_makes_small_tables_without_end_is_refused_within_the_tenth() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(
+        1,
+        &["--maxmemory", "128mb", "--maxmemory-policy", "allkeys-lru", "--lua-time-limit", "30s"],
+    );
+    let mut client = cluster.client(0);
+    client.patience(PATIENCE).expect("a timeout");
+    let refused =
+        eval(&mut client, "local t = {} for i = 1, 1e9 do t[i] = {a = {a = {a = {a = 1}}}} end", "k");
+    assert!(refused.text().starts_with("OOM the script"), "{refused:?}");
+    let peak = client.figure("used_memory_rss_peak");
+    assert!(peak < (128 << 20) / 100 * 110, "{peak} bytes were resident");
+}
+
+#[test]
 fn a_script_that_asks_for_over_half_of_the_data_at_once_is_refused_before_keys_go() {
     let _alone = alone();
     let cluster = Cluster::start(1);

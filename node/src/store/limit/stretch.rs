@@ -24,6 +24,8 @@ use crate::node::Node;
 const WAIT_MAX: Duration = Duration::from_millis(2500);
 /// One that was granted this part of what any may take is not refused for what it may need any more, only for what it holds.
 const COMMITTED_PART: usize = 8;
+/// The allocator rounds the small values of a script up by this part, which else the room for their copy covers.
+const ROUNDING_PART: usize = 4;
 /// So much is not worth asking for under any limit, bytes: what a usual script leaves to the collector is less.
 const STEP_BYTES_MIN: usize = 1 << 20;
 /// So many such steps lie between the room that a command has and its bound.
@@ -134,7 +136,8 @@ impl<'n> Stretch<'n> {
             }
             // Keys that have gone for it shall not have gone in vain: then it gets what can be had, until it holds that.
             let is_committed = evicts && asked + coming.bytes() >= (asked + most) / COMMITTED_PART;
-            let all = if is_committed { all.min(most).max(all.saturating_sub(next)) } else { all };
+            let held = all.saturating_sub(next) + want.maybe / ROUNDING_PART;
+            let all = if is_committed { all.min(most).max(held) } else { all };
             let room = || node.room_ahead(all, coming.bytes());
             let last_room = || {
                 std::iter::repeat_with(room).find(|room| *room != Room::Later || !wait.goes_on(SEARCH_WAIT))
