@@ -60,11 +60,9 @@ fn info_counts_each_key_once_while_a_node_joins_and_asks_no_partition_afterwards
         let info = ask(&mut connection, "INFO keyspace").text();
         assert_eq!(info, format!("# Keyspace\r\ndb0:keys={KEYS},expires=0,avg_ttl=0\r\n"));
     };
+    cluster.add();
     std::thread::scope(|scope| {
-        let joining = scope.spawn(|| {
-            cluster.add();
-            cluster.wait_ready(PATIENCE);
-        });
+        let joining = scope.spawn(|| cluster.wait_ready(PATIENCE));
         while !joining.is_finished() {
             count();
         }
