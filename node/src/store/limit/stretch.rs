@@ -136,7 +136,7 @@ impl<'n> Stretch<'n> {
             }
             // Keys that have gone for it shall not have gone in vain: then it gets what can be had, until it holds that.
             let is_committed = evicts && asked + coming.bytes() >= (asked + most) / COMMITTED_PART;
-            let held = all.saturating_sub(next) + want.maybe / ROUNDING_PART;
+            let held = (all + want.maybe / ROUNDING_PART).saturating_sub(next);
             let all = if is_committed { all.min(most).max(held) } else { all };
             let room = || node.room_ahead(all, coming.bytes());
             let last_room = || {
