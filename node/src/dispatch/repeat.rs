@@ -3,7 +3,7 @@
 //! For: what only read, and whose reply may be outdated by now, wherever its partition is.
 //! Not here: who decides that (`settle`), putting the new replies in (`net::connection`).
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -105,17 +105,21 @@ impl Batch {
         let may_have = |it: &&Task| it.state != TaskState::Pending && it.spec.flags.contains(Flags::WRITE);
         let here = self.operations.iter().filter(|it| it.is_write).map(|it| (it.partition, it.command));
         let elsewhere = self.tasks.iter().filter(may_have).map(|it| (it.partition, it.command));
-        Writers(here.chain(elsewhere).collect())
+        let mut all = Vec::with_capacity(self.operations.len() + self.tasks.len());
+        all.extend(here.chain(elsewhere));
+        all.sort_unstable();
+        Writers(all)
     }
 }
 
-/// Partitions, and commands of a batch that may have written to them.
-pub(super) struct Writers(BTreeSet<(PartitionId, usize)>);
+/// Partitions, and commands of a batch that may have written to them; sorted.
+pub(super) struct Writers(Vec<(PartitionId, usize)>);
 
 impl Writers {
     /// Is a later command than this among those of the partition?
     pub(super) fn follow(&self, command: usize, partition: PartitionId) -> bool {
-        self.0.range((partition, command + 1)..=(partition, usize::MAX)).next().is_some()
+        let next = self.0.partition_point(|&writer| writer <= (partition, command));
+        self.0.get(next).is_some_and(|&(written, _)| written == partition)
     }
 }
 
