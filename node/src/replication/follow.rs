@@ -30,7 +30,7 @@ use super::replica::{self, Refused, Strings};
 use super::session::{ANSWER, DEMAND, LARGE_MESSAGES, MESSAGES, VERDICT};
 use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
-use crate::net::peer::{FrameWriter, PeerConnection, PeerError, Tenure};
+use crate::net::peer::{FrameReader, FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
 use crate::store::limit::{Arrivals, BRIM_LOOK, Coming, Inlet, Scratch};
 use crate::store::row::AT_ONCE;
@@ -101,9 +101,11 @@ async fn follow_frames(
             }
             match frame.kind {
                 LARGE_MESSAGES if aside.is_busy() || !is_short_write(node.store(), &frame.body) => {
-                    is_due |= arrivals.note(connection.reader.begun());
-                    let coming =
-                        (frame.body.len() > PIECE_BYTES).then(|| Coming::new(node, frame.body.len()));
+                    is_due |= note_arrivals(&connection.reader, &mut pledge, &mut arrivals);
+                    let coming = (frame.body.len() > PIECE_BYTES).then(|| {
+                        pledge.hand_over();
+                        Coming::new(node, frame.body.len())
+                    });
                     aside.take(frame.body, coming);
                 }
                 // A short write of the large lane is in its order here too, since nothing is aside.
@@ -123,7 +125,7 @@ async fn follow_frames(
             last.large = applied?.told(&mut compared);
             is_due = true;
         }
-        is_due |= arrivals.note(connection.reader.begun());
+        is_due |= note_arrivals(&connection.reader, &mut pledge, &mut arrivals);
         let come = arrivals.come();
         pledge.note(last.large, come);
         // The primary is told, and this end reads on: what is evicted for this node comes the same way.
@@ -159,6 +161,14 @@ async fn follow_frames(
             () = arrivals.lapse(), if come.is_some() => true,
         };
     }
+}
+
+/// Counts the long frames that have begun; true if room is missing for a new one.
+fn note_arrivals(reader: &FrameReader, pledge: &mut Pledge, arrivals: &mut Arrivals) -> bool {
+    if reader.begun().next().is_some() {
+        pledge.hand_over();
+    }
+    arrivals.note(reader.begun())
 }
 
 /// Tells the peer how far this node has come; true if it has no room for more.

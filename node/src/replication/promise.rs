@@ -255,6 +255,13 @@ impl Pledge {
         }
     }
 
+    /// A long frame is about to count against the limit, so its room ceases to: were both seen, twice as many keys would go.
+    pub(super) fn hand_over(&mut self) {
+        if let Self::Given { room, .. } = self {
+            room.cease_to_count();
+        }
+    }
+
     /// Has what arrives its room? Then it does not wait at the brim, where it would hold up the evictions behind it.
     pub(super) fn has_room(&self) -> bool {
         matches!(self, Self::Given { room, .. } if room.is_made)

@@ -30,7 +30,11 @@ mod tell;
 mod watch;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicBool, AtomicU64,
+    Ordering::{Acquire, Relaxed},
+    fence,
+};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -208,19 +212,28 @@ impl Node {
         limit > 0 && self.used_memory() + wasted > limit / 2
     }
 
+    /// Bytes that are used, and those that are on their way. A value ceases to be on its way before it is stored, so in
+    /// this order it is never seen twice, however long the thread stands still in between.
+    fn used_and_coming(&self) -> (u64, u64) {
+        let used = self.used_memory();
+        fence(Acquire);
+        (used, self.limit.coming.load(Relaxed))
+    }
+
     /// What would be too much with the values that are on their way and `more` bytes of data, if anything.
     fn excess(&self, more: usize) -> Option<Excess> {
         let limit = self.live.maxmemory();
         if limit == 0 {
             return None;
         }
-        let coming = match self.limit.coming.load(Relaxed) {
+        let (used, coming) = self.used_and_coming();
+        let coming = match coming {
             0 => 0,
             // Where no key may go, nothing could be done ahead.
             _ if self.policy().is_none() => 0,
             coming => coming.min(self.room_for_data() / STAYING_PART * (STAYING_PART - 1)),
         };
-        let bytes = (self.used_memory() + coming + more as u64).saturating_sub(limit);
+        let bytes = (used + coming + more as u64).saturating_sub(limit);
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 

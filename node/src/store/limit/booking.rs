@@ -72,11 +72,16 @@ impl Booking {
         Some(Self { is_made, coming: Some(coming), stored, outstanding: stored, of_all, _turn: turn })
     }
 
-    /// So many bytes have come of its frame, which counts against the limit by itself.
+    /// Its frame counts against the limit in its place from now on.
+    pub fn cease_to_count(&mut self) {
+        self.coming = None;
+    }
+
+    /// So many bytes have come of its frame.
     pub fn note_come(&mut self, bytes: u64) {
         let left = self.outstanding.min(self.stored.saturating_sub(bytes));
         self.of_all.fetch_sub(self.outstanding - left, Relaxed);
-        (self.outstanding, self.coming) = (left, None);
+        self.outstanding = left;
     }
 }
 

@@ -88,8 +88,9 @@ impl Node {
     /// Bytes that may be taken without any key going, beside what is on its way; so many of that are the asker's `own`.
     pub(super) fn spare_beside(&self, own: usize) -> u64 {
         let limit = self.live.maxmemory();
-        let others = self.limit.coming.load(Relaxed).saturating_sub(own as u64);
-        limit.saturating_add(Inlet::Client.allowance(limit)).saturating_sub(self.used_memory() + others)
+        let (used, coming) = self.used_and_coming();
+        let others = coming.saturating_sub(own as u64);
+        limit.saturating_add(Inlet::Client.allowance(limit)).saturating_sub(used + others)
     }
 }
 
