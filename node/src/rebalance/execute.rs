@@ -202,7 +202,7 @@ impl Rebalancer {
             held.spare_the_count();
             let Partition { role: Role::Primary(primary), history, .. } = &mut *held else { continue };
             if primary.era == task.era && primary.lacks_copy(task.target, task.membership_epoch) {
-                let copy = primary.copies.push_mut(PeerCopy::new(task.target, task.incarnation, false));
+                let copy = primary.copies.add(PeerCopy::new(task.target, task.incarnation, false));
                 copy.connect(task.partition, task.era, history, &link);
                 found.busy.insert(task.partition);
                 *under_way += 1;

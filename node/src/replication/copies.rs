@@ -38,6 +38,12 @@ pub struct Copies {
 }
 
 impl Copies {
+    /// Adds one, with no room for more: most have one or two, and a node has thousands of partitions.
+    pub fn add(&mut self, copy: PeerCopy) -> &mut PeerCopy {
+        self.reserve_exact(1);
+        self.push_mut(copy)
+    }
+
     /// Nothing that a read could see is unacknowledged, as far as that was noted.
     #[inline]
     #[must_use]

@@ -132,7 +132,7 @@ fn become_primary(
                 if let Some(link) = links.link(node, record.incarnation) {
                     copy.connect(id, row.era, history, &link);
                 }
-                primary.copies.push(copy);
+                primary.copies.add(copy);
             }
         }
     }

@@ -37,7 +37,7 @@ impl Sim {
             if is_lacking && book.link(task.target, task.incarnation).is_some() {
                 let wanted = &self.views[node.adopted].row(PARTITION).replica_set;
                 assert!(task.already_holds || wanted.contains(&task.target), "it would not answer: {task:?}");
-                primary.copies.push(PeerCopy::new(task.target, task.incarnation, false));
+                primary.copies.add(PeerCopy::new(task.target, task.incarnation, false));
             }
         }
         let (era, mut ready, mut streamed) = (primary.era, Vec::<&plan::Task>::new(), Vec::new());
