@@ -17,10 +17,10 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::args::is;
 use super::growth::end_of;
-use super::operand::{difference_effort, intersection_effort};
+use super::operand::Operation;
 use super::repeats::repeated_bytes;
 use super::unit::Unit;
-use super::{Names, geo, list, sorted_set, stream};
+use super::{Names, bitmap, geo, list, sorted_set, stream};
 use crate::replication::effect::Reach;
 use crate::script::cache::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
@@ -62,10 +62,10 @@ enum Cost {
     Keys,
     /// The whole values of all its keys.
     Values(usize),
-    /// The smallest of the values that it reads, for each of them.
-    Common(usize),
-    /// The first of them, and as much of each other.
-    Difference(usize),
+    /// What this looks at of the sets that it reads.
+    Sets(Operation, usize),
+    /// The part of its string that it looks at.
+    Bits,
     /// The items that it takes or answers with.
     Items(usize),
     /// The collection that it sorts, for each `GET`.
@@ -108,12 +108,13 @@ impl Cost {
             MGet => Self::Keys,
             Sort | SortRo => Self::Sorting,
             Restore => Self::Payload,
-            Lcs | BitCount | BitPos | BitOp | SUnionStore | Debug => Self::Values(ITEM),
+            BitCount | BitPos => Self::Bits,
+            Lcs | BitOp | SUnionStore | Debug => Self::Values(ITEM),
             ZUnionStore => Self::Values(ORDERED),
-            SDiffStore => Self::Difference(ITEM),
-            ZDiffStore => Self::Difference(ORDERED),
-            SInterCard | SInterStore | ZInterCard => Self::Common(ITEM),
-            ZInterStore => Self::Common(ORDERED),
+            SDiffStore => Self::Sets(Operation::Difference, ITEM),
+            ZDiffStore => Self::Sets(Operation::Difference, ORDERED),
+            SInterCard | SInterStore | ZInterCard => Self::Sets(Operation::Intersection, ITEM),
+            ZInterStore => Self::Sets(Operation::Intersection, ORDERED),
             SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XGroupDestroy
             | XGroupDelConsumer | GeoSearchStore => Self::Items(ITEM),
             ZPopMin | ZPopMax | BzPopMin | BzPopMax | ZMPop | BzMPop | ZRemRangeByRank | ZRemRangeByScore
@@ -135,8 +136,8 @@ impl Cost {
         use CommandId::*;
         Some(match id {
             HGetAll | HKeys | HVals | SMembers | SUnion | ZUnion | Dump => Self::Values(ITEM),
-            SDiff | ZDiff => Self::Difference(ITEM),
-            SInter | ZInter => Self::Common(ITEM),
+            SDiff | ZDiff => Self::Sets(Operation::Difference, ITEM),
+            SInter | ZInter => Self::Sets(Operation::Intersection, ITEM),
             GeoSearch | GeoRadius | GeoRadiusRo | GeoRadiusByMember | GeoRadiusByMemberRo | HScan | SScan
             | ZScan | HRandField | SRandMember | ZRandMember | LRange | XRange | XRevRange | ZRange
             | ZRevRange | ZRangeByScore | ZRevRangeByScore | ZRangeByLex | ZRevRangeByLex => {
@@ -261,8 +262,8 @@ impl Prospect<'_> {
                 let may_be_long = args.len() < LENGTHY_ITEMS && self.may_answer_much(args.len());
                 args.len() * ITEM + if may_be_long { self.answered_bytes() } else { 0 }
             }
-            Cost::Common(each) => intersection_effort(operands(each)),
-            Cost::Difference(each) => difference_effort(operands(each)),
+            Cost::Sets(operation, each) => operation.effort(operands(each)),
+            Cost::Bits => self.sum(|_, value| bitmap::bytes_of(self.spec.id, args, value.state_bytes())),
             Cost::Items(_)
                 if args.len() == 2 && matches!(self.spec.id, CommandId::LPop | CommandId::RPop) =>
             {

@@ -68,16 +68,29 @@ impl<'s> Operand<'s> {
     }
 }
 
-/// About how much an intersection looks at of sets of these sizes: of each as much as the smallest has.
-pub(super) fn intersection_effort(sizes: impl Iterator<Item = usize>) -> usize {
-    let (least, count) = sizes.fold((usize::MAX, 0), |(least, count), size| (least.min(size), count + 1));
-    least.saturating_mul(count)
+/// How sets are put together.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Union,
+    Intersection,
+    Difference,
 }
 
-/// The same for a difference: of none more than the first has.
-pub(super) fn difference_effort(mut sizes: impl Iterator<Item = usize>) -> usize {
-    let first = sizes.next().unwrap_or(0);
-    sizes.map(|size| size.min(first)).fold(first, usize::saturating_add)
+impl Operation {
+    /// About how much it looks at of sets of these sizes: an intersection of each as much as the smallest has, a
+    /// difference of none more than the first has.
+    pub(super) fn effort(self, mut sizes: impl Iterator<Item = usize>) -> usize {
+        let first = sizes.next().unwrap_or(0);
+        match self {
+            Self::Union => sizes.fold(first, usize::saturating_add),
+            Self::Intersection => {
+                let (least, count) =
+                    sizes.fold((first, 1), |(least, count), size| (least.min(size), count + 1));
+                least.saturating_mul(count)
+            }
+            Self::Difference => sizes.map(|size| size.min(first)).fold(first, usize::saturating_add),
+        }
+    }
 }
 
 /// The sets that a difference takes away. Small ones are gathered into one and large ones are asked, so that all

@@ -130,6 +130,13 @@ fn bit_range(start: i64, end: i64, in_bits: bool, length: usize) -> std::ops::Ra
     if start > end { 0..0 } else { start as usize * unit..(end as usize + 1) * unit }
 }
 
+/// The bytes that `BITCOUNT` or `BITPOS` looks at, at most, of a string of so many.
+pub(super) fn bytes_of(id: CommandId, args: &Args<'_>, length: usize) -> usize {
+    let at = if id == CommandId::BitCount { 2 } else { 3 };
+    let number = |at, default| args.get(at).and_then(|text| integer(text).ok()).unwrap_or(default);
+    bit_range(number(at, 0), number(at + 1, -1), counts_bits(args.get(at + 2)) == Ok(true), length).len() / 8
+}
+
 /// `BITCOUNT key [start end [BYTE|BIT]]`: options are looked at only if there is something to count, as in Redis 7.0.
 pub fn bitcount(call: &mut Call<'_>) {
     call.answer(|call| {

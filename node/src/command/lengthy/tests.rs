@@ -96,6 +96,8 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
             ("zdiffstore few 2 z few", "zdiffstore z 2 few z"),
             ("zrangestore to z 0 -1", "zrangestore z z 0 10"),
             ("bitcount s", "bitcount none"),
+            ("bitcount s 0 -1", "bitcount s -1000 -1"),
+            ("bitpos s 1 0 3000000", "bitpos s 1 0 3000000 bit"),
             ("spop long", "zpopmin z"),
             ("zpopmax z 2000", "zpopmax few 9999"),
             ("zmpop 2 none z min count 2000", "zmpop 1 z min count 10"),

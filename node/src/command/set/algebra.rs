@@ -9,16 +9,9 @@ use ahash::RandomState;
 use korum_protocol::resp::ReplyWriter;
 
 use crate::command::args::integer;
-use crate::command::operand::{Operand, Subtrahends, difference_effort, intersection_effort};
+use crate::command::operand::{Operand, Operation, Subtrahends};
 use crate::command::{Call, SYNTAX_ERROR, Stop, reply_string};
 use crate::store::{self, Classes, Collection, Keyspace, Set, SetRef, StringRef, Value, ValueRef};
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Operation {
-    Intersection,
-    Union,
-    Difference,
-}
 
 /// `SINTER key …`
 pub fn sinter(call: &mut Call<'_>) {
@@ -56,19 +49,14 @@ fn answer(call: &mut Call<'_>, operation: Operation) {
         read_all(call, keys.clone())?;
         let sets = sets(call.keyspace, call, keys);
         let sizes = sets.iter().map(|set| set.map_or(0, SetRef::len));
-        let effort = match operation {
-            Operation::Union => sizes.sum(),
-            Operation::Intersection => intersection_effort(sizes),
-            Operation::Difference => difference_effort(sizes),
-        };
-        if call.is_put_off(effort) {
+        if call.is_put_off(operation.effort(sizes)) {
             let shared: Vec<Option<Set>> = sets.into_iter().map(|set| set.map(SetRef::to_set)).collect();
             call.put_off(move |reply| {
                 let sets: Vec<_> = shared.iter().map(|set| set.as_ref().map(Set::view)).collect();
-                operation.write(&sets, reply);
+                write(operation, &sets, reply);
             });
         } else {
-            operation.write(&sets, &mut call.reply);
+            write(operation, &sets, &mut call.reply);
         }
         Ok(())
     });
@@ -78,7 +66,7 @@ fn store(call: &mut Call<'_>, operation: Operation, event: &'static str) {
     call.answer(|call| {
         let keys = 2..call.args.len();
         read_all(call, keys.clone())?;
-        let members = operation.of(&sets(call.keyspace, call, keys), usize::MAX);
+        let members = combine(operation, &sets(call.keyspace, call, keys), usize::MAX);
         call.room_for_result(members.iter().map(|member| member.len()))?;
         let result = Set::of_distinct(members);
         let (target, count) = (call.place(1), result.view().len());
@@ -104,7 +92,7 @@ pub fn sintercard(call: &mut Call<'_>) {
         let limit = limit(call, 2 + count)?;
         let keys = 2..2 + count;
         read_all(call, keys.clone())?;
-        let found = Operation::Intersection.of(&sets(call.keyspace, call, keys), limit).len();
+        let found = combine(Operation::Intersection, &sets(call.keyspace, call, keys), limit).len();
         call.reply.integer(found as i64);
         Ok(())
     });
@@ -138,21 +126,19 @@ fn sets<'k>(keyspace: &'k Keyspace, call: &Call<'_>, keys: Range<usize>) -> Vec<
     .collect()
 }
 
-impl Operation {
-    /// Answers with the result.
-    fn write(self, sets: &[Option<SetRef<'_>>], reply: &mut ReplyWriter<'_>) {
-        let members = self.of(sets, usize::MAX);
-        reply.set(members.len());
-        members.into_iter().for_each(|member| reply_string(reply, member));
-    }
+/// Answers with the result.
+fn write(operation: Operation, sets: &[Option<SetRef<'_>>], reply: &mut ReplyWriter<'_>) {
+    let members = combine(operation, sets, usize::MAX);
+    reply.set(members.len());
+    members.into_iter().for_each(|member| reply_string(reply, member));
+}
 
-    /// At most `limit` members of the result.
-    fn of<'s>(self, sets: &[Option<SetRef<'s>>], limit: usize) -> Vec<StringRef<'s>> {
-        match self {
-            Self::Intersection => intersection(sets, limit),
-            Self::Union => union(sets),
-            Self::Difference => difference(sets),
-        }
+/// At most `limit` members of the result.
+fn combine<'s>(operation: Operation, sets: &[Option<SetRef<'s>>], limit: usize) -> Vec<StringRef<'s>> {
+    match operation {
+        Operation::Intersection => intersection(sets, limit),
+        Operation::Union => union(sets),
+        Operation::Difference => difference(sets),
     }
 }
 

@@ -10,17 +10,10 @@ use korum_protocol::resp::ReplyWriter;
 use super::range::store;
 use super::{Layout, number};
 use crate::command::args::{integer, is};
-use crate::command::operand::{Operand, Subtrahends, difference_effort, intersection_effort};
+use crate::command::operand::{Operand, Operation, Subtrahends};
 use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE};
 use crate::store::members::Members;
 use crate::store::{Keyspace, Score, SortedSet, Value, ValueRef};
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Operation {
-    Union,
-    Intersection,
-    Difference,
-}
 
 /// How the scores of a member become one.
 #[derive(Clone, Copy, Default)]
@@ -106,25 +99,20 @@ fn answer(call: &mut Call<'_>, operation: Operation, command: &str) {
     call.answer(|call| {
         let keys = read_all(call, 1, command)?;
         let with_scores = |option: &[u8]| is(option, "withscores");
-        let options = Options::parse(call, &keys, |option| operation.takes(option) || with_scores(option))?;
+        let options = Options::parse(call, &keys, |option| takes(operation, option) || with_scores(option))?;
         let sources = sources(call.keyspace, call, keys, &options);
         let sizes = sources.iter().map(Source::len);
-        let effort = match operation {
-            Operation::Union => sizes.sum(),
-            Operation::Intersection => intersection_effort(sizes),
-            Operation::Difference => difference_effort(sizes),
-        };
-        if call.is_put_off(effort) {
+        if call.is_put_off(operation.effort(sizes)) {
             let shared: Vec<_> = sources.iter().map(|source| (source.set.shared(), source.weight)).collect();
             call.put_off(move |reply| {
                 let sources = shared.iter().map(|(value, weight)| {
                     let set = Operand::of(value.as_ref().map(Value::as_ref));
                     Source { set, weight: *weight }
                 });
-                operation.write(sources.collect(), &options, reply);
+                write(operation, sources.collect(), &options, reply);
             });
         } else {
-            operation.write(sources, &options, &mut call.reply);
+            write(operation, sources, &options, &mut call.reply);
         }
         Ok(())
     });
@@ -133,9 +121,9 @@ fn answer(call: &mut Call<'_>, operation: Operation, command: &str) {
 fn store_result(call: &mut Call<'_>, operation: Operation, command: &'static str) {
     call.answer(|call| {
         let keys = read_all(call, 2, command)?;
-        let options = Options::parse(call, &keys, |option| operation.takes(option))?;
+        let options = Options::parse(call, &keys, |option| takes(operation, option))?;
         let sources = sources(call.keyspace, call, keys, &options);
-        let found = operation.of(sources, options.aggregate);
+        let found = combine(operation, sources, options.aggregate);
         call.room_for_result(found.iter().map(|(member, _)| member.len()))?;
         let set = SortedSet::of_distinct(found.iter().map(|(member, score)| (&member[..], *score)));
         drop(found);
@@ -242,32 +230,30 @@ impl Source<'_> {
 /// A member of the result.
 type Found<'s> = (Cow<'s, [u8]>, Score);
 
-impl Operation {
-    /// Whether an option belongs to the operation.
-    fn takes(self, option: &[u8]) -> bool {
-        self != Self::Difference && (is(option, "weights") || is(option, "aggregate"))
-    }
+/// Whether an option belongs to the operation.
+fn takes(operation: Operation, option: &[u8]) -> bool {
+    operation != Operation::Difference && (is(option, "weights") || is(option, "aggregate"))
+}
 
-    /// Answers with the result, lowest scores first.
-    fn write(self, sources: Vec<Source<'_>>, options: &Options, reply: &mut ReplyWriter<'_>) {
-        let mut found = self.of(sources, options.aggregate);
-        found.sort_unstable_by(|(one, score), (other, than)| (score, one).cmp(&(than, other)));
-        let layout = Layout::of(reply, options.with_scores);
-        layout.open(reply, found.len());
-        found.iter().for_each(|(member, score)| layout.member(reply, member.into(), *score));
-    }
+/// Answers with the result, lowest scores first.
+fn write(operation: Operation, sources: Vec<Source<'_>>, options: &Options, reply: &mut ReplyWriter<'_>) {
+    let mut found = combine(operation, sources, options.aggregate);
+    found.sort_unstable_by(|(one, score), (other, than)| (score, one).cmp(&(than, other)));
+    let layout = Layout::of(reply, options.with_scores);
+    layout.open(reply, found.len());
+    found.iter().for_each(|(member, score)| layout.member(reply, member.into(), *score));
+}
 
-    /// The result, in no particular order.
-    fn of(self, mut sources: Vec<Source<'_>>, aggregate: Aggregate) -> Vec<Found<'_>> {
-        if self != Self::Difference {
-            // The order in which scores are added up is Redis', since sums depend on it.
-            sources.sort_by_key(Source::len);
-        }
-        match self {
-            Self::Union => union(&sources, aggregate),
-            Self::Intersection => intersection(&sources, aggregate).collect(),
-            Self::Difference => difference(&sources),
-        }
+/// The result, in no particular order.
+fn combine(operation: Operation, mut sources: Vec<Source<'_>>, aggregate: Aggregate) -> Vec<Found<'_>> {
+    if operation != Operation::Difference {
+        // The order in which scores are added up is Redis', since sums depend on it.
+        sources.sort_by_key(Source::len);
+    }
+    match operation {
+        Operation::Union => union(&sources, aggregate),
+        Operation::Intersection => intersection(&sources, aggregate).collect(),
+        Operation::Difference => difference(&sources),
     }
 }
 

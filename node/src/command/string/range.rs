@@ -8,7 +8,10 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 use crate::command::args::integer;
 use crate::command::{Call, Stop};
 use crate::store::keyspace::seconds;
-use crate::store::{Classes, ValueRef};
+use crate::store::{Classes, StringRef, ValueRef};
+
+/// Of a string that is changed in place, parts of up to so many bytes are copied into their reply.
+const COPIED_BYTES_MAX: usize = 4 * HELD_BYTES_MIN;
 
 /// Refuses a string that would be longer than the longest bulk string.
 fn check_length(len: usize, more: usize) -> Result<(), Stop> {
@@ -59,7 +62,9 @@ pub fn getrange(call: &mut Call<'_>) {
         let string = entry.map(|entry| crate::command::string_of(entry.value())).transpose()?;
         let bytes = string.map(|string| string.bytes()).unwrap_or_default();
         let range = part(bytes.len(), start, end);
-        if range.len() < HELD_BYTES_MIN {
+        // While a reply holds a part of a string, the next change copies all of it.
+        let is_edited = matches!(string, Some(StringRef::Raw(_)));
+        if range.len() < if is_edited { COPIED_BYTES_MAX } else { HELD_BYTES_MIN } {
             call.reply.bulk(&bytes[range]);
         } else if let Some(shared) = call.keyspace.share(place) {
             call.reply.bulk_held(&shared.slice(range));
