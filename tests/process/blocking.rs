@@ -326,3 +326,35 @@ fn every_item_is_delivered_once_while_nodes_come_and_go() {
         cluster.wait_ready(PATIENCE);
     });
 }
+
+#[test]
+fn a_reader_that_is_sent_again_misses_no_entry() {
+    let cluster = Cluster::start(2);
+    let (mut writer, key) = (cluster.client(1), cluster.key_of("stream", 1));
+    for streams in [format!("{key} $"), format!("{key} other $ $")].iter().cycle().take(10) {
+        let reader = waiter(&cluster, 0, &format!("XREAD BLOCK 5000 STREAMS {streams}"));
+        wait::so("it waits", || blocked(&cluster).1 == streams.matches('$').count() as u64);
+        // A swap hands everybody back, as a move does.
+        assert!(writer.call("SWAPDB 8 9").expect("SWAPDB").is_ok());
+        writer.call(&format!("XADD {key} * f v")).expect("XADD");
+        assert_eq!(reader.join().expect("a reader").expect("XREAD").items().len(), 1);
+        wait_blocked(&cluster, 0);
+    }
+}
+
+#[test]
+fn who_waits_for_a_group_learns_that_its_stream_is_gone_in_whatever_way() {
+    let cluster = Cluster::start(2);
+    let mut writer = cluster.client(cluster.primary_of("s"));
+    for end in ["FLUSHALL", "FLUSHDB", "PEXPIRE s 20", "CONFIG SET maxmemory-policy allkeys-lru maxmemory 1"]
+    {
+        assert!(writer.call("XGROUP CREATE s g $ MKSTREAM").expect("XGROUP").is_ok());
+        let readers = [0, 1].map(|node| waiter(&cluster, node, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"));
+        wait_blocked(&cluster, 2);
+        assert_eq!(writer.call(end).expect("a reply").error(), None);
+        for reader in readers {
+            let reply = reader.join().expect("a reader").expect(end);
+            assert!(reply.text().starts_with("NOGROUP"), "{end}: {reply:?}");
+        }
+    }
+}

@@ -8,10 +8,13 @@
 
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
 use korum_protocol::command::CommandId;
 use korum_protocol::resp::Args;
+use korum_protocol::resp::decode::encode_request;
 
 use super::args::is;
+use super::stream::last_id;
 use super::string::float::LongDouble;
 use super::{Call, Stop};
 use crate::store::integer;
@@ -57,6 +60,16 @@ pub fn block_option<'a>(args: &Args<'a>) -> Option<&'a [u8]> {
 
 /// Where the keys of `KORUM READY` begin.
 pub const READY_KEYS: usize = 4;
+/// With this word it asks for the last ids of streams.
+pub const LAST_IDS: &[u8] = b"LAST";
+
+/// `KORUM READY slot word key …`, encoded.
+#[must_use]
+pub fn ready_request(slot: u16, word: &[u8], keys: &[&[u8]]) -> Bytes {
+    let (slot, mut request) = (slot.to_string(), BytesMut::new());
+    encode_request(&[&[b"KORUM", b"READY", slot.as_bytes(), word], keys].concat(), &mut request);
+    request.freeze()
+}
 
 /// What `KORUM READY` asks for: `LIST` or `ZSET`; `None` for a value of any type.
 #[must_use]
@@ -69,8 +82,14 @@ pub fn ready_for(args: &Args<'_>) -> Option<Wanted> {
 }
 
 /// `KORUM READY slot ANY key …`: which of the keys is the first that has a value. With `LIST` or `ZSET`: how many items the
-/// first of that type has; earlier releases tell which it is. Null if there is none. Nothing is taken.
+/// first of that type has; earlier releases tell which it is. Null if there is none. With `LAST`: what `$` means for each
+/// key, in one line. Nothing is taken.
 pub fn ready(call: &mut Call<'_>) {
+    if call.arg(READY_KEYS - 1) == LAST_IDS {
+        let id_of = |at| last_id(call.keyspace, call.place(at).key, call.now_ms);
+        let ids: Vec<_> = (READY_KEYS..call.args.len()).map(id_of).collect();
+        return call.reply.simple(&ids.join(" "));
+    }
     let wanted = ready_for(&call.args);
     let tell = |at: usize| {
         let value = call.keyspace.peek(call.place(at).key, call.now_ms)?.value();
@@ -113,6 +132,8 @@ mod tests {
             ("KORUM READY 0 ANY a b", ":1|"),
             ("KORUM READY 0 LIST a b", ":3|"),
             ("KORUM READY 0 ZSET a b", "$-1|"),
+            ("XADD s 5-1 f v", "$3|5-1|"),
+            ("KORUM READY 0 LAST a s b", "+0-0 5-1 0-0|"),
         ]);
     }
 

@@ -234,7 +234,6 @@ impl Batch {
         let mut call =
             self.means.call(node, *args, &names, &mut partition.keyspace, &mut self.effects, reply);
         (call.leeway, call.allowance) = (leeway, allowance_of(node, spec, args));
-        let keys_before = call.keyspace.len();
         execute::run_on(spec.id, &mut call, &mut partition.history);
         if let Some(denial) = leeway.and_then(Leeway::denial) {
             debug_assert_eq!(self.effects.count(), 0, "what has written is not denied");
@@ -256,11 +255,7 @@ impl Batch {
         let has_effects = self.effects.count() > 0;
         self.effort += EFFECT * self.effects.steps() as u32;
         let mut waited = Vec::new();
-        if is_write
-            && has_effects
-            && !primary.waiting.is_empty()
-            && park::may_serve(spec.id, partition.keyspace.len() < keys_before)
-        {
+        if is_write && has_effects && !primary.waiting.is_empty() && park::may_serve(spec.id) {
             let mut ground = Ground {
                 keyspace: &mut partition.keyspace,
                 now_ms: self.means.now_ms,

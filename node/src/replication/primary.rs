@@ -148,8 +148,8 @@ impl Primary {
         waits
     }
 
-    /// Numbers the effects of one command and sends them to the copies. Called under the lock under
-    /// which they were made.
+    /// Numbers the effects of one command and sends them to the copies; who still waits for a group of a stream that they
+    /// have removed is handed back. Called under the lock under which they were made.
     pub fn replicate(
         &mut self,
         partition: PartitionId,
@@ -177,6 +177,11 @@ impl Primary {
             }
         }
         keyspace.keep_parts(|id| self.copies.iter().any(|copy| copy.parts() == Some(id)));
+        if !self.waiting.is_empty() {
+            effects
+                .places()
+                .for_each(|place| self.waiting.dismiss_groups(place, |key| keyspace.is_vacant(key)));
+        }
     }
 
     /// Are there copies that want to hear of effects at all?

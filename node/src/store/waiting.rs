@@ -145,6 +145,18 @@ impl<T> Waiting<T> {
         self.0.as_ref()?.places.iter().find(|(_, place)| is_it(&place.who)).map(|(ticket, _)| *ticket)
     }
 
+    /// Sends away those who wait for a group at a key that `is_gone`: at this one, or at any.
+    pub fn dismiss_groups(&mut self, key: Option<HashPosition>, is_gone: impl Fn(HashPosition) -> bool) {
+        let Some(all) = self.0.as_ref().filter(|_| key.is_none_or(&is_gone)) else { return };
+        // Groups stand last at their key: a list that is emptied again and again may have thousands before them.
+        let first = (key.unwrap_or(HashPosition::START), Wanted::GroupEntry(Bytes::new()), Ticket::default());
+        let asked = all.queues.range(first..).take_while(|(at, ..)| key.is_none_or(|key| key == *at));
+        let gone = asked.filter(|(at, wanted, _)| matches!(wanted, Wanted::GroupEntry(_)) && is_gone(*at));
+        for ticket in gone.map(|&(.., ticket)| ticket).collect::<Vec<_>>() {
+            self.remove(ticket);
+        }
+    }
+
     /// Sends everybody away.
     pub fn clear(&mut self) {
         if let Some(all) = &mut self.0 {

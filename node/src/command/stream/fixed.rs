@@ -3,8 +3,9 @@
 //! For: commands that wait: `$` is the last id of the moment in which the command came, not of that in which it is
 //! run again.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use korum_protocol::resp::Args;
+use korum_protocol::resp::decode::encode_request;
 
 use super::read::Request;
 use crate::command::Names;
@@ -12,28 +13,51 @@ use crate::command::args::is;
 use crate::store::xstream::StreamId;
 use crate::store::{Collection, Keyspace, Stream};
 
-/// The request with the last ids of its streams in the place of `$`, as bytes; `None` if it can stay as it is.
+/// An `XREAD` with `$` among its ids.
+pub struct Unfixed<'a> {
+    args: Args<'a>,
+    /// Where the keys of those ids stand.
+    keys: Vec<usize>,
+    streams: usize,
+}
+
+impl<'a> Unfixed<'a> {
+    /// `None` for a request that can stay as it is.
+    #[must_use]
+    pub fn of(args: Args<'a>) -> Option<Self> {
+        args.get(0).filter(|name| is(name, "xread"))?;
+        let Request { first, streams, .. } = Request::parse(&args, false).ok()?;
+        let keys: Vec<_> = (first..first + streams).filter(|at| &args[at + streams] == b"$").collect();
+        (!keys.is_empty()).then_some(Self { args, keys, streams })
+    }
+
+    /// The keys whose id is `$`.
+    #[must_use]
+    pub fn keys(&self) -> Vec<&[u8]> {
+        self.keys.iter().map(|&at| &self.args[at]).collect()
+    }
+
+    /// The request with these ids for those keys.
+    #[must_use]
+    pub fn with<'s>(&'s self, ids: impl Iterator<Item = &'s [u8]>) -> Bytes {
+        let (mut words, mut request): (Vec<_>, _) = (self.args.iter().collect(), BytesMut::new());
+        self.keys.iter().zip(ids).for_each(|(at, id)| words[at + self.streams] = id);
+        encode_request(&words, &mut request);
+        request.freeze()
+    }
+
+    /// The request with the ids that are the last ones now.
+    #[must_use]
+    pub fn fixed(&self, names: &Names, keyspace: &Keyspace, now_ms: u64) -> Bytes {
+        let ids: Vec<_> =
+            self.keys.iter().map(|&at| last_id(keyspace, names.at(&self.args, at), now_ms)).collect();
+        self.with(ids.iter().map(String::as_bytes))
+    }
+}
+
+/// What `$` means for a key.
 #[must_use]
-pub fn fixed_request(args: &Args<'_>, names: &Names, keyspace: &Keyspace, now_ms: u64) -> Option<Bytes> {
-    let request =
-        Request::parse(args, false).ok().filter(|_| args.get(0).is_some_and(|name| is(name, "xread")))?;
-    let ids = request.first + request.streams..args.len();
-    if !ids.clone().any(|index| args.get(index) == Some(b"$")) {
-        return None;
-    }
-    let mut out = BytesMut::new();
-    out.put_slice(format!("*{}\r\n", args.len()).as_bytes());
-    for (index, argument) in args.iter().enumerate() {
-        let key = ids.contains(&index).then(|| names.at(args, index - request.streams));
-        let last = key.filter(|_| argument == b"$").map(|key| {
-            let entry = keyspace.peek(key, now_ms);
-            let stream = entry.and_then(|entry| Stream::of(entry.value()));
-            stream.map_or(StreamId::MIN, Stream::last_id).to_string()
-        });
-        let argument = last.as_ref().map_or(argument, |last| last.as_bytes());
-        out.put_slice(format!("${}\r\n", argument.len()).as_bytes());
-        out.put_slice(argument);
-        out.put_slice(b"\r\n");
-    }
-    Some(out.freeze())
+pub fn last_id(keyspace: &Keyspace, key: &[u8], now_ms: u64) -> String {
+    let stream = keyspace.peek(key, now_ms).and_then(|entry| Stream::of(entry.value()));
+    stream.map_or(StreamId::MIN, Stream::last_id).to_string()
 }

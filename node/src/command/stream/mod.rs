@@ -34,7 +34,7 @@ pub use add::xadd;
 pub use claim::{xautoclaim, xclaim};
 pub use edit::{xdel, xsetid};
 pub(super) use extent::entries_of;
-pub use fixed::fixed_request;
+pub use fixed::{Unfixed, last_id};
 pub use group::{
     GROUP_HELP, xgroup_create, xgroup_createconsumer, xgroup_delconsumer, xgroup_destroy, xgroup_setid,
 };

@@ -177,7 +177,7 @@ fn a_request_that_waits_says_from_where() {
             ranges.push(buffer.len()..buffer.len() + word.len());
             buffer.extend_from_slice(word.as_bytes());
         }
-        let bytes = super::fixed_request(&Args::new(&buffer, &ranges), &names, &bench.keyspace, NOW_MS)?;
+        let bytes = super::Unfixed::of(Args::new(&buffer, &ranges))?.fixed(&names, &bench.keyspace, NOW_MS);
         Some(String::from_utf8_lossy(&bytes).replace("\r\n", "|"))
     };
     assert_eq!(fixed("xread block 0 streams s 1"), None);

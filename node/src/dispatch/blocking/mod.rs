@@ -36,9 +36,11 @@ use crate::net::peer::Tenure;
 use crate::node::Node;
 use crate::store::served::Token;
 use crate::store::waiting::Ticket;
+use anchor::anchor;
 use park::{Answered, Outcome, Parked, Parking};
 use several::{Several, TOO_MANY_SLOTS};
 
+mod anchor;
 mod once;
 pub mod park;
 pub mod booths;
@@ -378,11 +380,24 @@ impl Blocking<'_> {
 
     /// Waits at a partition of another node.
     async fn there(&mut self, target: NodeId) -> Step {
+        self.client.set_flag(Flag::Blocked, true);
+        if self.spec.id == CommandId::XRead {
+            let mut request = self.request.clone();
+            let anchoring = Box::pin(anchor(self.node, self.caller, target, self.slots[0], &mut request));
+            let is_anchored = tokio::select! {
+                biased;
+                is_anchored = anchoring => is_anchored,
+                over = self.ends() => return Step::unseen(Some(over)),
+            };
+            if !is_anchored {
+                return Step::NotExecuted;
+            }
+            self.request = request;
+        }
         let (is_write, token) = (self.spec.flags.contains(Flags::WRITE), self.token);
         let forwards = self.node.forwards();
         let mut waiting =
             forwards.send_waiting(target, self.caller.to_bytes(), token, self.is_resumed, &self.request);
-        self.client.set_flag(Flag::Blocked, true);
         let (answers, over) = tokio::select! {
             biased;
             answers = waiting.wait() => (answers, None),

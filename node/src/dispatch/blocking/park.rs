@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use super::super::caller::Caller;
 use super::super::execute;
 use crate::command::blocking::{READY_KEYS, block_option, ready_for};
-use crate::command::stream::{fixed_request, group_of};
+use crate::command::stream::{Unfixed, group_of};
 use crate::command::{Allowance, Call, Looks, Names};
 use crate::env::random::Random;
 use crate::net::peer::Tenure;
@@ -200,7 +200,7 @@ impl Parking {
             return Outcome::Full;
         };
         let (sender, receiver) = oneshot::channel();
-        let fixed = fixed_request(args, &names, keyspace, now_ms);
+        let fixed = Unfixed::of(*args).map(|unfixed| unfixed.fixed(&names, keyspace, now_ms));
         let waiter = Waiter {
             spec,
             request: fixed.clone().unwrap_or(self.request),
@@ -282,12 +282,12 @@ pub struct Ground<'a> {
     pub scripts: &'a Arc<Scripts>,
 }
 
-/// May a write bring anything for those who wait? Not what the consumers of a stream say for each entry, unless it has found
-/// the stream expired: all of its readers would be run in vain.
+/// May a write bring anything for those who wait? Not what the consumers of a stream say for each entry: all of its readers
+/// would be run in vain.
 #[must_use]
-pub fn may_serve(id: CommandId, has_ended_key: bool) -> bool {
+pub fn may_serve(id: CommandId) -> bool {
     use CommandId::*;
-    has_ended_key || !matches!(id, XReadGroup | XAck | XClaim | XAutoClaim | XDel | XTrim)
+    !matches!(id, XReadGroup | XAck | XClaim | XAutoClaim | XDel | XTrim)
 }
 
 /// Runs whoever waits for what the effects so far may have brought; what they do themselves may bring something for

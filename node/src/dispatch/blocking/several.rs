@@ -29,11 +29,13 @@ use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::execute;
 use super::super::route::{Port, Route, route};
+use super::anchor::anchor;
 use super::once::Asked;
 use super::park::{Parked, is_nothing};
 use super::{Attempt, Blocking, FULL, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle};
 use crate::command::LENGTHY_BYTES;
 use crate::command::args::is;
+use crate::command::blocking::ready_request;
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::executor::aside_if;
@@ -116,7 +118,7 @@ impl Several {
             let [look, run, watch] = match kind {
                 Some(kind) => {
                     let run = on_keys(spec, args, at[0], at.len(), &keys);
-                    [ready(slot, b"ANY", &keys), run, ready(slot, kind, &keys)]
+                    [ready_request(slot, b"ANY", &keys), run, ready_request(slot, kind, &keys)]
                 }
                 None => {
                     let ids: Vec<&[u8]> =
@@ -136,11 +138,6 @@ fn encoded(words: &[&[u8]]) -> Bytes {
     let mut request = BytesMut::new();
     encode_request(words, &mut request);
     request.freeze()
-}
-
-fn ready(slot: u16, kind: &[u8], keys: &[&[u8]]) -> Bytes {
-    let slot = slot.to_string();
-    encoded(&[&[b"KORUM", b"READY", slot.as_bytes(), kind], keys].concat())
 }
 
 /// The command with these keys instead of its own, which are `count` from `first` on.
@@ -375,6 +372,9 @@ async fn watch(node: &Arc<Node>, caller: Caller, part: &Part) -> Rope {
 async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut Bytes) -> Option<Rope> {
     let view = node.view();
     if let Route::Forward(target, _) = route(&view, node.id(), caller.port, [slot]) {
+        if !Box::pin(anchor(node, caller, target, slot, request)).await {
+            return None;
+        }
         // Nobody asks whether it was served: it takes nothing.
         let token = Token { node: node.id().0, booth: 0, number: 0 };
         let mut waiting = node.forwards().send_waiting(target, caller.to_bytes(), token, false, request);
