@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use korum_tests::harness::resp::{Connection, Reply, encode};
 use korum_tests::harness::server::Server;
+use korum_tests::harness::wait;
 
 fn ask(connection: &mut Connection, words: &str) -> Reply {
     connection.call(words).expect("a reply")
@@ -124,4 +125,18 @@ fn suites_are_told_how_a_key_is_kept() {
     assert_eq!(ask(&mut client, "DEBUG OBJECT nothing").error(), Some("ERR no such key"));
     assert!(ask(&mut client, "DEBUG RELOAD").is_ok());
     assert_eq!(ask(&mut client, "LLEN list"), Reply::Integer(3));
+}
+
+#[test]
+fn a_read_counts_once_and_so_does_a_key_that_it_finds_expired() {
+    let server = Server::start();
+    let mut client = server.connect();
+    for words in
+        ["DEBUG SET-ACTIVE-EXPIRE 0", "SET a 1", "PFADD p x", "GETEX a", "PFCOUNT p", "SET a 2 XX GET PX 1"]
+    {
+        assert_eq!(ask(&mut client, words).error(), None, "{words}");
+    }
+    assert_eq!(client.figure("keyspace_hits"), 3);
+    wait::so("it has expired", || ask(&mut client, "GET a") == Reply::Null);
+    assert_eq!(client.figure("expired_keys"), 1);
 }

@@ -6,6 +6,7 @@ use super::testing::Bench;
 fn expect(lines: &[(&str, &str)]) {
     let mut bench = Bench::new();
     for (line, events) in lines {
+        bench.now_ms += 1;
         bench.words(line);
         let told: Vec<String> = bench
             .notices
@@ -149,4 +150,21 @@ fn what_ends_tells_so_once() {
     assert_eq!(told, ["expired", "keymiss"]);
     bench.words("strlen a");
     assert_eq!(bench.notices.len(), 1);
+}
+
+#[test]
+fn what_has_ended_unseen_is_told_before_it_is_replaced() {
+    for (line, events) in [
+        ("set a 2", "expired a, new a, set a"),
+        ("sunionstore a s", "expired a, new a, sunionstore a"),
+        ("rename s a", "expired a, new a, rename_from s, rename_to a"),
+    ] {
+        expect(&[("psetex a 1 v", "new a, set a, expire a"), ("sadd s m", "new s, sadd s"), (line, events)]);
+    }
+    expect(&[
+        ("hset h f v", "new h, hset h"),
+        ("hpexpire h 1 fields 1 f", "hexpire h"),
+        ("hlen h", ""),
+        ("set h 1", "hexpired h, del h, new h, set h"),
+    ]);
 }

@@ -47,6 +47,11 @@ impl Looks {
         self.marks_access = marks_access || spec.id == CommandId::Touch;
     }
 
+    /// Whether the command's further looks count: it tells a value by an option, or looks at the same key again.
+    pub fn set_counted(&mut self, is_counted: bool) {
+        self.is_counted = is_counted;
+    }
+
     /// The living entry of a key, with its access marked if this caller marks any.
     pub fn read<'k>(
         &mut self,

@@ -227,6 +227,7 @@ impl<'a> Call<'a> {
 
     /// Sets a key to a value that is handed over.
     fn put_value(&mut self, place: Place<'_>, mut value: Value, deadline_ms: Option<u64>) {
+        self.notify_new(place);
         let shared = match &mut value {
             Value::String(string) if string.as_ref().len() >= HELD_BYTES_MIN => string.share(),
             _ => None,
@@ -235,7 +236,6 @@ impl<'a> Call<'a> {
             Some(string) => self.effects.set_held(place, string, deadline_ms),
             None => self.effects.set(place, value.as_ref(), deadline_ms),
         }
-        self.notify_new(place);
         self.keyspace.tick(seconds(self.now_ms));
         self.keyspace.put_value(place, value, deadline_ms, self.effects.garbage_mut());
     }
@@ -251,9 +251,9 @@ impl<'a> Call<'a> {
             self.effects.reach == Reach::Partition && !stays
         };
         if refers {
+            self.notify_new(target);
             let effect = Effect::Carried { key: target.key, from: source.key, stays };
             self.effects.push(Some(target.position), &effect);
-            self.notify_new(target);
             self.keyspace.tick(seconds(self.now_ms));
             self.keyspace.carry(source, target, stays, self.effects.garbage_mut());
         } else {
@@ -310,10 +310,11 @@ impl<'a> Call<'a> {
         self.edit(place, change.kind(), |edit| edit.change(change));
     }
 
-    /// To be called before a key is written: tells of one that is not there yet.
+    /// To be called before a key is written, and before that is recorded: tells of one that is not there yet, or has expired.
     #[inline]
     fn notify_new(&mut self, place: Place<'_>) {
-        if self.effects.notices.wants(Classes::NEW) && !self.keyspace.contains(place.key) {
+        if self.effects.notices.wants_any() && self.keyspace.look(place, self.now_ms, self.effects).is_none()
+        {
             self.notify(Classes::NEW, "new", place);
         }
     }

@@ -120,8 +120,8 @@ fn is_too_much(call: &Call<'_>, spec: &CommandSpec) -> bool {
     call.effects.rope().len() > EFFECT_BYTES_MAX && !spec.flags.contains(Flags::READONLY)
 }
 
-/// May the key have changed since the position, or its database since so many swaps? One that is expired has, even if it
-/// is still there.
+/// May the key have changed since the position, or its database since so many swaps? One that has expired, or a field of
+/// which has, has changed even if that is still there.
 fn has_changed(
     keyspace: &Keyspace,
     history: &History,
@@ -132,7 +132,7 @@ fn has_changed(
 ) -> bool {
     let (databases, (database, name)) = (&keyspace.databases, split(key));
     let key = stored(databases.room(database), name);
-    let is_expired = || keyspace.contains(&key) && keyspace.peek(&key, now_ms).is_none();
+    let is_expired = || keyspace.peek(&key, 0).is_some_and(|entry| entry.first_due() < now_ms);
     let is_untouched = history.is_untouched_since(since, keyspace.hash_position(&key));
     databases.swaps() != swaps || !is_untouched || is_expired()
 }

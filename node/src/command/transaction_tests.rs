@@ -146,6 +146,17 @@ fn a_watched_key_that_expires_has_changed_whether_or_not_it_was_removed() {
 }
 
 #[test]
+fn so_has_a_hash_of_which_a_field_has_ended() {
+    let mut room = Room::new(8);
+    room.exec(&[], &["HSET h a 1 b 2", "HPEXPIRE h 100 FIELDS 1 a"]);
+    let watched = room.watch("h");
+    room.now_ms += 200;
+    assert_eq!(room.exec(&[watched], &[]), "*-1|");
+    let later = room.watch("h");
+    assert_eq!(room.exec(&[later], &["HLEN h"]), "*1|:1|");
+}
+
+#[test]
 fn a_watch_outlasts_any_number_of_writes_to_other_keys() {
     let mut room = Room::new(8);
     room.exec(&[], &["SET a expired PX 1"]);

@@ -15,16 +15,18 @@ use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::batch::Batch;
 use super::blocking::park::{self, Ground, Outcome};
-use super::caller::Caller;
+use super::caller::{Caller, Spared};
 use super::forwarded::is_unit;
 use super::parts::{Into, Operation};
 use super::room::{Need, RoomMade, Which, allowance, allowance_of, room_for, scratch_of_request};
 use super::route::Port;
 use super::turn::Wanted;
 use super::{execute, functions, notable, publish, track};
+use crate::admin::stats::Counter;
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::records::keeps_records;
 use crate::command::{LENGTHY, Names, Prospect};
+use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::credit::Balance;
 use crate::replication::effect::Reach;
@@ -271,11 +273,8 @@ impl Batch {
         if has_effects {
             primary.replicate(id, &mut partition.history, &mut partition.keyspace, &self.effects);
         }
-        self.receipts.note(node, &self.effects.notices);
-        // Under the lock, so that what happens to a key is told in its order.
-        publish::announce(node, &mut self.effects, &partition.keyspace.databases);
-        // Those who waited have changed something too, and are others.
-        track::announce(node, &mut self.effects, caller.spared.filter(|_| waited.is_empty()));
+        // What those who waited have changed is not the caller's doing.
+        self.announce(node, &partition.keyspace, caller.spared.filter(|_| waited.is_empty()));
         // A read that only removed what had expired may be done again.
         let (is_command_write, is_write) = (is_write, is_write && has_effects);
         if caller.is_strong {
@@ -289,6 +288,19 @@ impl Batch {
             guard.spare_the_count();
         }
         true
+    }
+
+    /// Tells listeners, caches and counters what a command has done. Under the lock, so that what happens to a key is told in
+    /// its order.
+    #[inline]
+    fn announce(&mut self, node: &Node, keyspace: &Keyspace, mut spared: Option<Spared>) {
+        self.receipts.note(node, &self.effects.notices);
+        publish::announce(node, &mut self.effects, &keyspace.databases);
+        if self.effects.has_expiry() {
+            node.stats.of(worker_number()).add(Counter::Expired, self.effects.expired_count());
+            spared = None;
+        }
+        track::announce(node, &mut self.effects, spared);
     }
 
     /// What a command may do now; `None` if it has to wait.

@@ -32,6 +32,7 @@ use crate::admin::stats::Counter;
 use crate::executor::{let_others_go_first, worker_number};
 use crate::net::peer::{FrameReader, FrameWriter, PeerConnection, PeerError, Tenure};
 use crate::node::Node;
+use crate::store::keyspace::seconds;
 use crate::store::limit::{Arrivals, BRIM_LOOK, Coming, Inlet, Scratch};
 use crate::store::row::AT_ONCE;
 use crate::store::{Garbage, Partition, Source, Store, near};
@@ -296,7 +297,7 @@ async fn apply_frame(
     let mut view = view_of(node, Epoch(epoch)).await?;
     let mut left_before_pause = APPLY_BYTES;
     let mut garbage = Garbage::default();
-    let mut cold_bytes = input.len();
+    let (mut cold_bytes, second) = (input.len(), seconds(node.clock().wall_ms()));
     while !input.is_empty() {
         let before = input.len();
         if before <= cold_bytes {
@@ -332,6 +333,7 @@ async fn apply_frame(
         let received = loop {
             let mut receive = |partition: &mut Partition| {
                 let row = view.row(id);
+                partition.keyspace.tick(second);
                 (!tenure.is_over()).then(|| {
                     replica::receive(partition, node.id(), sender, row, &message, &source, &mut garbage)
                 })

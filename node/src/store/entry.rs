@@ -299,7 +299,7 @@ impl<'a> EntryRef<'a> {
 
     /// The earliest deadline of the key and its fields, Unix ms; `u64::MAX` if there is none.
     #[must_use]
-    pub(super) fn first_due(self) -> u64 {
+    pub fn first_due(self) -> u64 {
         let key = self.deadline_ms().unwrap_or(u64::MAX);
         self.field_deadline_ms().map_or(key, |field| field.min(key))
     }

@@ -52,7 +52,6 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effor
     // What a slow command holds is swept another time.
     let Some(mut guard) = node.store().try_lock(id) else { return Swept::NOTHING };
     let partition = &mut *guard;
-    partition.keyspace.tick((now_ms / 1000) as u32);
     let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
         return Swept::NOTHING;
     };
@@ -72,7 +71,7 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effor
     drop(guard);
     let garbage: Garbage = effects.take_garbage();
     node.discard(garbage);
-    node.stats.of(worker_number()).add(Counter::Expired, swept.removed as u64);
+    node.stats.of(worker_number()).add(Counter::Expired, effects.expired_count());
     effort.add(node.clock().now().since(began) / TURNS);
     swept
 }

@@ -191,10 +191,21 @@ impl Keyspace {
             return Some(slot);
         }
         if !effects.is_read_only() {
-            self.remove_slot(place, slot, effects.garbage_mut());
-            effects.expired(place);
+            self.end(place, slot, now_ms, effects);
         }
         None
+    }
+
+    /// Removes an entry that has expired, by its own deadline or with its last field, and records it.
+    fn end(&mut self, place: Place<'_>, slot: Slot, now_ms: u64, effects: &mut Effects) {
+        if self.table.get(slot).deadline_ms().is_some_and(|deadline| now_ms > deadline) {
+            effects.expired(place);
+        } else {
+            effects.fields_ended(place);
+            effects.notices.add(Classes::GENERIC, "del", place.key);
+            effects.delete(place);
+        }
+        self.remove_slot(place, slot, effects.garbage_mut());
     }
 
     /// Removes at `most` so many fields of a hash that have ended, unless effects are read-only, and hides the rest; returns how many
@@ -217,7 +228,7 @@ impl Keyspace {
             effects.change(place, change);
         }
         if !due.is_empty() {
-            effects.notices.add(Classes::HASH, "hexpired", place.key);
+            effects.fields_ended(place);
         }
         self.change(place, |value| {
             if let Value::Hash(hash) = value {

@@ -90,8 +90,8 @@ impl Keyspace {
         for (key, is_over) in &due {
             let place = self.place(key);
             if *is_over {
-                self.remove(place, effects.garbage_mut());
-                effects.expired(place);
+                // Whoever looks at it removes it.
+                self.look(place, now_ms, effects);
                 removed += 1;
             } else {
                 removed += self.end_fields(place, now_ms, budget.saturating_sub(removed).max(1), effects);

@@ -140,7 +140,9 @@ pub fn pfcount(call: &mut Call<'_>) {
             return Ok(());
         }
         let place = call.place(1);
-        if read(call, place)?.is_some() {
+        let is_there = read(call, place)?.is_some();
+        call.looks.set_counted(false);
+        if is_there {
             unshare(call, place)?;
         }
         let Some((bytes, _)) = read(call, place)? else {

@@ -79,7 +79,7 @@ fn rename_if(call: &mut Call<'_>, if_missing: bool) {
         return call.reply.error("ERR no such key");
     }
     if source.key != target.key {
-        if if_missing && call.look(target).is_some() {
+        if if_missing && call.read(target).is_some() {
             return call.reply.integer(0);
         }
         if let Err(text) = call.carry(source, target, false) {

@@ -135,10 +135,12 @@ pub fn set(call: &mut Call<'_>) {
         let options = Options::parse(call, 3, true)?;
         let mut deadline = options.deadline(call.now_ms, "set")?;
         if options.get {
+            call.looks.set_counted(true);
             reply_get(call)?;
+            call.looks.set_counted(false);
         }
         if options.if_missing || options.if_present || options.keep_deadline {
-            let found = call.look(place).map(|entry| entry.deadline_ms());
+            let found = call.read(place).map(|entry| entry.deadline_ms());
             if options.if_missing && found.is_some() || options.if_present && found.is_none() {
                 if !options.get {
                     call.reply.null();
@@ -164,7 +166,7 @@ pub fn set(call: &mut Call<'_>) {
 /// `SETNX key value`
 pub fn setnx(call: &mut Call<'_>) {
     let place = call.place(1);
-    let set = call.look(place).is_none();
+    let set = call.read(place).is_none();
     if set {
         call.put(place, ValueRef::string(call.arg(2)), None);
         call.notify(Classes::STRING, "set", place);
@@ -227,6 +229,7 @@ pub fn getex(call: &mut Call<'_>) {
             return Ok(());
         }
         let deadline = options.deadline(call.now_ms, "getex")?;
+        call.looks.set_counted(false);
         reply_get(call)?;
         match (options.expire, deadline) {
             (Some((ExpireUnit::ExAt | ExpireUnit::PxAt, _)), Some(deadline)) if deadline <= call.now_ms => {
@@ -284,7 +287,7 @@ pub fn msetnx(call: &mut Call<'_>) {
     if call.args.len().is_multiple_of(2) {
         return call.reply.error(&wrong_number("msetnx"));
     }
-    let taken = (1..call.args.len()).step_by(2).any(|index| call.look(call.place(index)).is_some());
+    let taken = (1..call.args.len()).step_by(2).any(|index| call.read(call.place(index)).is_some());
     if !taken {
         put_all(call);
     }

@@ -125,3 +125,13 @@ fn many_at_once() {
         ("get c", "$1|4|"),
     ]);
 }
+
+#[test]
+fn a_write_that_is_refused_since_its_key_is_there_has_used_that() {
+    for line in ["set k 2 nx", "setnx k 2", "msetnx k 2"] {
+        let mut bench = Bench::new();
+        bench.words("set k 1");
+        bench.words(line);
+        assert_eq!(bench.keyspace.peek(b"k", 0).map(|entry| entry.frequency()), Some(1), "{line}");
+    }
+}

@@ -46,6 +46,10 @@ pub struct Effects {
     series: Option<OpenSeries>,
     /// Steps of series beyond their first ones.
     joined: usize,
+    /// Keys among them whose time was over.
+    expired: u32,
+    /// Fields of a hash are among them whose time was over.
+    has_ended_fields: bool,
     garbage: Garbage,
     /// The command is lengthy, so applying them may be.
     pub are_lengthy: bool,
@@ -141,6 +145,7 @@ impl Effects {
         self.rope.clear();
         self.items.clear();
         (self.series, self.joined, self.has_picks) = (None, 0, false);
+        (self.expired, self.has_ended_fields) = (0, false);
         self.notices.clear();
     }
 
@@ -201,7 +206,26 @@ impl Effects {
     /// The key is gone because its time was over.
     pub fn expired(&mut self, place: Place<'_>) {
         self.notices.add(Classes::EXPIRED, "expired", place.key);
+        self.expired += 1;
         self.delete(place);
+    }
+
+    /// Of how many keys that was said.
+    #[must_use]
+    pub fn expired_count(&self) -> u64 {
+        self.expired.into()
+    }
+
+    /// The time of fields of this hash was over; the caller records that they are gone.
+    pub fn fields_ended(&mut self, place: Place<'_>) {
+        self.notices.add(Classes::HASH, "hexpired", place.key);
+        self.has_ended_fields = true;
+    }
+
+    /// Has the command met something whose time was over, and removed it?
+    #[must_use]
+    pub fn has_expiry(&self) -> bool {
+        self.expired > 0 || self.has_ended_fields
     }
 
     /// Something happened inside a collection.
