@@ -225,3 +225,23 @@ fn who_listens_may_be_silent_for_long() {
     assert_eq!(client.reply().expect("a message").items(), words(&["message", "a", "x"]));
     ask(&mut boss, "CONFIG SET timeout 0");
 }
+
+#[test]
+fn the_reply_of_a_command_that_has_waited_does_not_cut_into_a_message() {
+    let server = Server::start();
+    let (mut client, mut other) = (server.connect(), server.connect());
+    ask(&mut client, "HELLO 3");
+    ask(&mut client, "SUBSCRIBE news");
+    client.send(&lines("BLPOP queue 0")).expect("sent");
+    wait::so("it waits", || other.figure("blocked_clients") == 1);
+    // More than its socket takes.
+    let message = "m".repeat(12 << 20);
+    ask(&mut other, &format!("PUBLISH news {message}"));
+    assert_eq!(client.exactly(4).expect("the head of the message"), b">3\r\n");
+    ask(&mut other, "RPUSH queue item");
+    wait::so("it is served", || other.figure("blocked_clients") == 0);
+    for part in ["message", "news", &message] {
+        assert!(client.reply().expect("a part of the message").text() == part);
+    }
+    assert_eq!(client.reply().expect("BLPOP").items(), words(&["queue", "item"]));
+}

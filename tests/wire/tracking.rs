@@ -16,6 +16,18 @@ fn outdated(keys: &[&str]) -> Reply {
     Reply::Push(vec!["invalidate".into(), keys])
 }
 
+fn all_outdated() -> Reply {
+    Reply::Push(vec!["invalidate".into(), Reply::Null])
+}
+
+/// A client that says `CLIENT TRACKING` with these words, and another.
+fn tracking(server: &Server, words: &str) -> (Connection, Connection) {
+    let mut client = server.connect();
+    ask(&mut client, "HELLO 3");
+    assert!(ask(&mut client, &format!("CLIENT TRACKING {words}")).is_ok());
+    (client, server.connect())
+}
+
 #[test]
 fn refusals_are_those_of_redis() {
     let server = Server::start();
@@ -55,9 +67,7 @@ fn refusals_are_those_of_redis() {
 #[test]
 fn who_has_read_a_key_hears_once_that_it_changed() {
     let server = Server::start();
-    let (mut client, mut other) = (server.connect(), server.connect());
-    ask(&mut client, "HELLO 3");
-    assert!(ask(&mut client, "CLIENT TRACKING on").is_ok());
+    let (mut client, mut other) = tracking(&server, "on");
     ask(&mut client, "MGET a b");
     ask(&mut other, "SET a 1");
     assert_eq!(client.reply().expect("a push"), outdated(&["a"]));
@@ -71,7 +81,7 @@ fn who_has_read_a_key_hears_once_that_it_changed() {
     assert_eq!(client.reply().expect("a push"), outdated(&["a"]));
     ask(&mut client, "GET b");
     ask(&mut other, "FLUSHALL");
-    assert_eq!(client.reply().expect("a push"), Reply::Push(vec!["invalidate".into(), Reply::Null]));
+    assert_eq!(client.reply().expect("a push"), all_outdated());
     // What ends by itself has changed too.
     ask(&mut other, "SET short x PX 100");
     ask(&mut client, "GET short");
@@ -85,9 +95,7 @@ fn who_has_read_a_key_hears_once_that_it_changed() {
 #[test]
 fn options_choose_what_is_kept() {
     let server = Server::start();
-    let (mut client, mut other) = (server.connect(), server.connect());
-    ask(&mut client, "HELLO 3");
-    assert!(ask(&mut client, "CLIENT TRACKING on OPTIN").is_ok());
+    let (mut client, mut other) = tracking(&server, "on OPTIN");
     ask(&mut client, "GET a");
     assert!(ask(&mut client, "CLIENT CACHING yes").is_ok());
     ask(&mut client, "GET b");
@@ -112,15 +120,18 @@ fn options_choose_what_is_kept() {
 #[test]
 fn who_does_not_want_to_hear_of_its_own_changes_does_not() {
     let server = Server::start();
-    let (mut client, mut other) = (server.connect(), server.connect());
-    ask(&mut client, "HELLO 3");
-    assert!(ask(&mut client, "CLIENT TRACKING on NOLOOP").is_ok());
+    let (mut client, mut other) = tracking(&server, "on NOLOOP");
     let pong = Reply::Simple("PONG".into());
     ask(&mut client, "MGET a b");
     assert!(ask(&mut client, "SET a 1").is_ok());
     assert_eq!(ask(&mut client, "PING"), pong);
-    ask(&mut other, "MSET a 2 b 2");
-    assert_eq!(client.reply().expect("a push"), outdated(&["b"]), "a was not read again");
+    ask(&mut other, "SET b 2");
+    assert_eq!(client.reply().expect("a push"), outdated(&["b"]));
+    // This read changes its key itself, by keeping the count there.
+    ask(&mut other, "PFADD sketch x");
+    assert_eq!(ask(&mut client, "PFCOUNT sketch"), Reply::Integer(1));
+    ask(&mut other, "PFADD sketch y");
+    assert_eq!(client.reply().expect("a push"), outdated(&["sketch"]));
     assert!(ask(&mut client, "CLIENT TRACKING off").is_ok());
     assert!(ask(&mut client, "CLIENT TRACKING on BCAST NOLOOP").is_ok());
     assert!(ask(&mut client, "SET a 3").is_ok());
@@ -152,6 +163,15 @@ fn resp2_hears_through_another_connection() {
     assert_eq!(message.items()[..2], [Reply::from("message"), Reply::from("__redis__:invalidate")]);
     assert_eq!(message.items()[2], Reply::Array(vec!["a".into()]));
     assert!(ask(&mut other, "CLIENT LIST").text().contains(&format!(" redir={id} ")));
+    ask(&mut client, "GET a");
+    drop(listener);
+    wait::so("the listener is gone", || {
+        ask(&mut client, "CLIENT TRACKINGINFO").items()[1].items().contains(&"broken_redirect".into())
+    });
+    // In RESP3 it is told whom it has lost.
+    ask(&mut client, "HELLO 3");
+    ask(&mut other, "SET a 2");
+    assert_eq!(client.reply().expect("a push").items(), ["tracking-redir-broken".into(), Reply::Integer(id)]);
 }
 
 #[test]
@@ -169,4 +189,48 @@ fn a_full_table_forgets_and_says_so() {
     }
     assert!(ask(&mut other, "INFO stats").text().contains("tracking_total_keys:10\r\n"));
     ask(&mut other, "CONFIG SET tracking-table-max-keys 1000000");
+}
+
+#[test]
+fn what_a_transaction_reads_is_kept_and_only_a_script_that_may_have_read_ends_all() {
+    let server = Server::start();
+    let (mut client, mut other) = tracking(&server, "on OPTIN");
+    let kept = ["CLIENT CACHING yes", "MULTI", "PTTL a", "GET a", "EXEC"];
+    let not_kept = ["MULTI", "GET b", "EXEC", "EVAL return 1 b", "CLIENT CACHING yes", "EVAL return 0"];
+    for words in kept.into_iter().chain(not_kept).chain(["CLIENT CACHING yes", "NOSUCH", "GET b"]) {
+        assert!(!matches!(ask(&mut client, words), Reply::Push(_)), "before {words}");
+    }
+    ask(&mut other, "SET b 1");
+    ask(&mut other, "SET a 1");
+    assert_eq!(client.reply().expect("a push"), outdated(&["a"]));
+    ask(&mut client, "CLIENT CACHING yes");
+    ask(&mut client, "EVAL return 1 b");
+    assert_eq!(client.reply().expect("a push"), all_outdated());
+}
+
+#[test]
+fn who_only_listens_hears_of_every_flush() {
+    let server = Server::start();
+    let (mut client, mut other) = tracking(&server, "on BCAST PREFIX kept:");
+    for _ in 0..5 {
+        ask(&mut other, "SET a 1");
+        ask(&mut other, "FLUSHALL");
+        assert_eq!(client.reply().expect("a push"), all_outdated());
+    }
+}
+
+#[test]
+fn who_waits_hears_meanwhile_and_of_its_own_streams_behind_the_reply() {
+    let server = Server::start();
+    let (mut client, mut other) = tracking(&server, "on");
+    ask(&mut client, "GET a");
+    client.send(b"XREAD BLOCK 0 STREAMS s 5\r\n").expect("sent");
+    wait::so("it waits", || other.figure("blocked_clients") == 1);
+    for (words, key) in [("SET a 1", "a"), ("XADD s 1 too early", "s")] {
+        ask(&mut other, words);
+        assert_eq!(client.reply().expect("a push"), outdated(&[key]));
+    }
+    ask(&mut other, "XADD s 6 f v");
+    assert!(!matches!(client.reply().expect("the entry"), Reply::Push(_)));
+    assert_eq!(client.reply().expect("a push"), outdated(&["s"]));
 }

@@ -23,14 +23,12 @@ pub struct Options {
     pub opt_out: bool,
     /// It does not want to be told of what it changed itself.
     pub no_loop: bool,
-    /// The answers go to another client.
-    pub is_redirected: bool,
     /// `CLIENT CACHING` was the last command.
     pub is_marked: bool,
 }
 
 impl Options {
-    /// Whether what the next command reads is kept; `is_marked` holds for one command.
+    /// Whether what the next command reads is kept; `is_marked` holds for one command, or one transaction.
     #[must_use]
     pub fn keeps(self) -> bool {
         if self.opt_in { self.is_marked } else { !(self.opt_out && self.is_marked) }
@@ -70,10 +68,7 @@ pub fn client(
             Ok(()) => reply.ok(),
             Err(text) => reply.error(text),
         },
-        CommandId::ClientGetredir => match session.tracking {
-            None => reply.integer(-1),
-            Some(_) => reply.integer(registry.tracker.redirect(me).map_or(0, u64::cast_signed)),
-        },
+        CommandId::ClientGetredir => reply.integer(me.redirect()),
         _ => info(session, me, registry, reply),
     }
     Outcome::Replied
@@ -116,7 +111,6 @@ fn tracking(
         "on" => {}
         "off" => {
             session.tracking = None;
-            me.set_redirect(-1);
             let is_last = registry.tracker.end(me);
             return Ok(if is_last { Outcome::End } else { Outcome::Replied });
         }
@@ -129,7 +123,6 @@ fn tracking(
             prefixes.push(b"");
         }
     }
-    options.is_redirected = redirect.is_some();
     session.tracking = Some(options);
     me.set_redirect(redirect.as_ref().map_or(0, |target| target.id.cast_signed()));
     me.set_flag(Flag::TrackingBroken, false);
@@ -208,7 +201,6 @@ fn caching(args: Args<'_>, session: &mut Session) -> Result<(), &'static str> {
 
 fn info(session: &Session, me: &Client, registry: &Registry, reply: &mut ReplyWriter<'_>) {
     let options = session.tracking.unwrap_or_default();
-    let redirect = registry.tracker.redirect(me);
     let flags: Vec<&str> = [
         (session.tracking.is_none(), "off"),
         (session.tracking.is_some(), "on"),
@@ -218,7 +210,7 @@ fn info(session: &Session, me: &Client, registry: &Registry, reply: &mut ReplyWr
         (options.opt_out, "optout"),
         (options.opt_out && options.is_marked, "caching-no"),
         (options.no_loop, "noloop"),
-        (options.is_redirected && redirect.is_none(), "broken_redirect"),
+        (registry.tracker.is_redirect_broken(me), "broken_redirect"),
     ]
     .into_iter()
     .filter_map(|(is_set, name)| is_set.then_some(name))
@@ -228,8 +220,7 @@ fn info(session: &Session, me: &Client, registry: &Registry, reply: &mut ReplyWr
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"redirect");
-    let none = if session.tracking.is_some() { 0 } else { -1 };
-    reply.integer(redirect.map_or(none, u64::cast_signed));
+    reply.integer(me.redirect());
     reply.bulk(b"prefixes");
     let prefixes = registry.tracker.prefixes(me);
     let prefixes: Vec<_> = prefixes.iter().filter(|prefix| !prefix.is_empty()).collect();

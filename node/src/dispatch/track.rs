@@ -20,6 +20,7 @@ use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_position
 use korum_protocol::id::NodeId;
 use korum_protocol::resp::Args;
 use korum_protocol::resp::reply::encode_header;
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
 use super::caller::{Caller, Spared};
@@ -68,24 +69,73 @@ pub fn before(
     client: &Client,
 ) {
     let Some(options) = &mut session.tracking else { return };
-    let keeps = options.keeps();
-    if !spec.full_name.starts_with("client|") {
+    // A transaction may have `CLIENT CACHING` among its commands.
+    let keeps = options.keeps() || spec.id == CommandId::Exec && session.transaction.is_mixed();
+    if !spec.full_name.starts_with("client|") && spec.id != CommandId::Multi {
         options.is_marked = false;
     }
-    if spec.id == CommandId::Exec || spec.group == Group::Scripting {
-        // What it has read is not noted.
-        return node.clients.tracker.outdated(client, &terms(node));
-    }
-    if !keeps || !spec.flags.contains(Flags::READONLY) {
+    if !keeps {
         return;
     }
-    let Ok(keys) = key_positions(spec, args) else { return };
-    let view = node.view();
-    let is_sure = !caller.reads_copies && node.is_leased() && node.clients.tracker.is_sure(&view, node.id());
-    let bounds =
-        Bounds { keys: node.live.tracking_table_max_keys(), bytes: node.config().limits.beside_keys_bytes() };
-    let keys = keys.map(|at| &args[at]);
-    node.clients.tracker.reads(client, keys, is_sure, options.is_broadcast, bounds, &terms(node));
+    let reader = Reader { node, client, reads_copies: caller.reads_copies, hears_all: options.is_broadcast };
+    if spec.id == CommandId::Exec {
+        let Some(reads) = session.transaction.reads() else { return reader.note_unknown() };
+        let mut parser = RequestParser::unlimited();
+        for (spec, request) in reads {
+            reader
+                .note(spec, &parser.whole(&request).expect("a request that was parsed before it was queued"));
+        }
+    } else if spec.group == Group::Scripting {
+        // With one key it may read any of that slot, without keys none.
+        if key_positions(spec, args).is_ok_and(|mut keys| keys.next().is_some()) {
+            reader.note_unknown();
+        }
+    } else if spec.flags.contains(Flags::READONLY) {
+        reader.note(spec, args);
+    }
+}
+
+/// A client that keeps what it is about to read.
+struct Reader<'a> {
+    node: &'a Node,
+    client: &'a Client,
+    reads_copies: bool,
+    hears_all: bool,
+}
+
+impl Reader<'_> {
+    /// Will this node hear of every later change?
+    fn is_sure(&self) -> bool {
+        let node = self.node;
+        !self.reads_copies && node.is_leased() && node.clients.tracker.is_sure(&node.view(), node.id())
+    }
+
+    fn note(&self, spec: &CommandSpec, args: &Args<'_>) {
+        let (node, Ok(keys)) = (self.node, key_positions(spec, args)) else { return };
+        let bounds = Bounds {
+            keys: node.live.tracking_table_max_keys(),
+            bytes: node.config().limits.beside_keys_bytes(),
+        };
+        let keys = keys.map(|at| &args[at]);
+        node.clients.tracker.reads(self.client, keys, self.is_sure(), self.hears_all, bounds, &terms(node));
+    }
+
+    /// Nobody knows which keys: unless it hears of all, everything is outdated behind the reply.
+    fn note_unknown(&self) {
+        if !(self.hears_all && self.is_sure()) {
+            self.node.clients.tracker.outdated(self.client, None, &terms(self.node));
+        }
+    }
+}
+
+/// A command has waited, and its client was sent messages meanwhile. One of them may have been for what it has read, so that
+/// is said to be outdated behind its reply.
+pub fn after_messages(node: &Node, spec: &CommandSpec, args: &Args<'_>, session: &Session, client: &Client) {
+    if session.tracking.is_some() && spec.flags.contains(Flags::READONLY) {
+        for at in key_positions(spec, args).into_iter().flatten() {
+            node.clients.tracker.outdated(client, Some(&args[at]), &terms(node));
+        }
+    }
 }
 
 /// Tells the caches what a command has changed, by the names of the keys, whatever their database, as Redis does. To
@@ -211,5 +261,6 @@ pub async fn guard(node: Arc<Node>) {
             doubt(&node);
         }
         was_leased = is_leased;
+        tracker.remind(&terms(&node));
     }
 }

@@ -57,7 +57,7 @@ pub enum Flag {
     RemovesItself = 1024,
     /// It was let in by users that may have been old.
     Unsure = 2048,
-    /// What is being written to it are messages of others, no replies.
+    /// Its output is no reply that it could have read: messages of others, or what is still being gathered.
     Told = 4096,
     /// Its request is a large write that is read as there is room.
     Inflow = 8192,
@@ -129,6 +129,7 @@ pub struct Client {
     subscriptions: [AtomicUsize; 3],
     subscription_bytes: AtomicU64,
     blocked_bytes: AtomicU64,
+    shared_bytes: AtomicU64,
     /// What others have to say to it; there from the first of it on.
     outbox: OnceLock<Box<Outbox>>,
     unblock: AtomicU8,
@@ -192,6 +193,7 @@ impl Client {
             subscriptions: Default::default(),
             subscription_bytes: AtomicU64::new(0),
             blocked_bytes: AtomicU64::new(0),
+            shared_bytes: AtomicU64::new(0),
             outbox: OnceLock::new(),
             unblock: AtomicU8::new(0),
             killed: AtomicBool::new(false),
@@ -248,6 +250,23 @@ impl Client {
     pub fn set_buffers(&self, query_bytes: usize, output_bytes: usize) {
         self.query_bytes.store(query_bytes as u64, Relaxed);
         self.output_bytes.store(output_bytes as u64, Relaxed);
+    }
+
+    /// Tells what it holds for its client while a command runs between batches, bytes: what nobody is known to hold is taken
+    /// for data's, and pushes keys out. The limits of replies are not for that.
+    pub fn set_unwritten(&self, bytes: usize) {
+        self.set_flag(Flag::Told, bytes > 0);
+        self.output_bytes.store(bytes as u64, Relaxed);
+    }
+
+    /// Tells how many bytes of a reply that it is slow to read are shared: with the store, or only with other replies.
+    pub(super) fn set_shared_bytes(&self, bytes: usize) {
+        self.shared_bytes.store(bytes as u64, Relaxed);
+    }
+
+    /// Those; they are no part of its [memory](Self::memory).
+    pub(super) fn shared_bytes(&self) -> u64 {
+        self.shared_bytes.load(Relaxed)
     }
 
     fn held(&self) -> Held {
@@ -331,6 +350,11 @@ impl Client {
     /// Tells who gets its messages about what it keeps.
     pub fn set_redirect(&self, redirect: i64) {
         self.redirect.store(redirect, Relaxed);
+    }
+
+    /// What that was told last, also if that client is gone.
+    pub fn redirect(&self) -> i64 {
+        self.redirect.load(Relaxed)
     }
 
     /// What others have to say to it, if anybody ever had.
@@ -487,7 +511,7 @@ impl Client {
             size_of::<Self>() as u64 + held.sum(),
             if labels.command.is_empty() { "NULL" } else { labels.command },
             labels.user.as_deref().unwrap_or(DEFAULT),
-            self.redirect.load(Relaxed),
+            self.redirect(),
             self.resp.load(Relaxed),
             labels.library,
             labels.library_version,

@@ -2,13 +2,14 @@
 //!
 //! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `talk` reads and writes; while
 //! nothing has to be waited for, `round` does both for all connections of a worker together, and `relay` answers those
-//! that only read.
+//! that only read. `between` runs what is no part of a batch.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that has been idle for a second or two holds no buffers; it needs no timer for that, since somebody looks
 //! at all of them once a second. A client that does not read its replies holds at most one
 //! batch of them: nothing more is read from it before they are written.
 
+mod between;
 mod line;
 mod relay;
 pub mod round;
@@ -20,8 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use korum_protocol::command::{CommandId, CommandSpec};
-use korum_protocol::resp::Args;
+use korum_protocol::command::CommandSpec;
 use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
@@ -30,15 +30,13 @@ pub(super) use self::line::Refusal;
 use self::relay::Luck;
 use self::round::Seat;
 use super::ahead::Ahead;
-use super::clients::{Flag, Place, Unblock};
+use super::clients::{Flag, Place};
 use super::inflow::Inflow;
 use super::intake::Turn;
-use super::measure::{Measure, note_late};
+use super::measure::note_late;
 use super::session::{PortKind, Session};
 use super::socket::Socket;
-use crate::admin::stats::Counter;
-use crate::dispatch::keyless::Asker;
-use crate::dispatch::{Batch, alone, blocking};
+use crate::dispatch::Batch;
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::executor::{Effort, worker_number};
@@ -60,9 +58,6 @@ const USERS_WAIT: Duration = Duration::from_millis(300);
 const USERS_LOOK: Duration = Duration::from_millis(20);
 /// Longest time for the last word of a connection.
 const PARTING: Duration = Duration::from_secs(1);
-/// Pause between looks whether a client that waits and has sent more is still there. `WAIT` goes on for as long after it
-/// has closed: a client may send its last command, close its side, and read on.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
 /// A connection and its buffers.
 pub struct Connection {
@@ -245,14 +240,23 @@ impl Connection {
             return Ok(Due::End);
         }
         match after {
-            After::Paused => tokio::select! {
-                () = self.node.clients.pause_over(self.node.clock()) => {}
-                () = self.place.client.killed() => {}
-            },
+            After::Paused => Box::pin(self.sit_out_pause()).await?,
             After::Continue if used == 0 || self.input.is_empty() => return Ok(Due::Read),
             After::Continue | After::Alone(..) | After::Large(..) | After::Close => {}
         }
         Ok(Due::Run)
+    }
+
+    /// Passes messages on until a pause of all clients is over, or this one is killed.
+    async fn sit_out_pause(&mut self) -> io::Result<()> {
+        while !self.place.client.is_killed() {
+            tokio::select! {
+                biased;
+                () = self.node.clients.pause_over(self.node.clock()) => break,
+                () = self.place.client.needed() => self.write_messages().await?,
+            }
+        }
+        Ok(())
     }
 
     /// Writes the replies. False if they were the last.
@@ -347,90 +351,5 @@ impl Connection {
         let copied = fitting(BATCH_COPIED_BYTES, self.output.copied().len());
         let fitting = fitting(BATCH_OUTPUT_BYTES, self.output.len()).min(copied);
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
-    }
-
-    async fn run_alone_in_room(&mut self, spec: &'static CommandSpec, request: &[u8]) {
-        if self.is_large_exec(spec) {
-            match self.scratch(spec, request, || false).await {
-                Ok(mut scratch) => {
-                    scratch.give_way();
-                    self.run_alone(spec, request).await;
-                }
-                Err(why) => self.answer_refusal(Refusal { spec, why }).await,
-            }
-            return self.end_turn();
-        }
-        // It may wait for any time.
-        self.end_turn();
-        self.run_alone(spec, request).await;
-    }
-
-    async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) {
-        let mut parser = RequestParser::unlimited();
-        let args = parser.whole(request).expect("a request that was parsed before");
-        let (caller, start) =
-            (self.session.caller(self.node.config().cluster.consistency), self.output.mark());
-        self.announce(spec, &args, caller);
-        let stats = self.node.stats.of(worker_number());
-        stats.add_own(Counter::Commands, 1);
-        let client = &self.place.client;
-        let began = self.node.clock().now();
-        client.touch(began, spec.full_name);
-        let measure = alone::is_work(spec).then(|| Measure::begin(&self.node, spec, &args));
-        let waits = waits_for_others(spec, &args);
-        let mut asker = Asker { session: &mut self.session, client };
-        let mut has_closed = false;
-        let is_left = async {
-            until_closed(&mut self.socket).await;
-            has_closed = true;
-            if spec.id == CommandId::Wait {
-                return tokio::time::sleep(LOOK_PAUSE).await;
-            }
-            // It is answered with what it has taken already, and takes nothing more.
-            client.wait_no_more(Unblock::Timeout);
-            std::future::pending().await
-        };
-        let run = async {
-            if blocking::runs_alone(spec, &args, caller) {
-                blocking::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
-            } else {
-                // Boxed, or each client that waits would hold the room of the largest of these.
-                Box::pin(alone::run(&self.node, spec, &args, caller, &mut asker, &mut self.output)).await;
-            }
-        };
-        let mut is_gone = tokio::select! {
-            biased;
-            () = run => false,
-            () = is_left, if waits => true,
-            () = client.killed() => true,
-        };
-        if has_closed && blocking::park::is_nothing(self.output.copied_since(start)) {
-            self.output.truncate(start);
-            is_gone = true;
-        }
-        if let Some(measure) = measure {
-            measure.end(&self.node, &args, || Some(spec), || (client.address.to_string(), client.name()));
-        }
-        self.count_call(spec.id, (!waits).then(|| self.node.clock().now().since(began)));
-        if let reply @ [b'-', ..] = self.output.copied_since(start) {
-            stats.add_error_reply(reply);
-            stats.commands.failed(spec.id, 1);
-        }
-        if self.session.end_command() {
-            self.output.truncate(start);
-        }
-        self.session.closing |= is_gone;
-    }
-}
-
-/// May the command wait for as long as its client says?
-fn waits_for_others(spec: &CommandSpec, args: &Args<'_>) -> bool {
-    spec.id == CommandId::Wait || blocking::may_wait(spec, args)
-}
-
-/// Returns when the other side has closed. What it sends before that stays unread.
-async fn until_closed(socket: &mut Socket) {
-    while matches!(socket.has_more().await, Ok(true)) && !socket.is_ended().await {
-        tokio::time::sleep(LOOK_PAUSE).await;
     }
 }

@@ -40,7 +40,7 @@ const GROWTH: usize = 32;
 /// Bytes that have come of a request after which it gets the room for its present string at once.
 const GROWN_BYTES: usize = 4 << 20;
 /// Bytes of messages of others that are copied and written before the client's own commands have their turn.
-const MESSAGES_BYTES: usize = 256 << 10;
+pub(super) const MESSAGES_BYTES: usize = 256 << 10;
 /// How often it is looked at what a client holds that reads slowly.
 const COUNT_ANEW: Duration = Duration::from_secs(1);
 /// Bytes written before other tasks of the thread get their turn.

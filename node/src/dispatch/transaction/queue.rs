@@ -6,6 +6,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group};
 use korum_protocol::id::Position;
 use korum_protocol::resp::Args;
@@ -31,6 +32,8 @@ const OVERHEAD_BYTES: usize = 16;
 
 /// To find a command its place in a unit takes as long as to copy so many bytes.
 const PLANNED_BYTES: usize = 500;
+/// So many bytes of commands that read are parsed again for a client that keeps its reads: some thousand keys.
+const READ_BYTES_MAX: usize = 128 << 10;
 
 const TOO_LARGE: &str = "ERR the transaction is too large; split it into smaller ones";
 const TOO_MANY_WATCHED: &str = "ERR too many watched keys; see UNWATCH";
@@ -61,6 +64,15 @@ struct Queue {
     has_failed: bool,
     /// A command may need more memory.
     may_add: bool,
+}
+
+impl Queue {
+    fn request(&self, command: &Queued) -> Rope {
+        let mut request = Rope::new();
+        encode_header(b'*', command.arguments, request.copied_mut());
+        self.bulks.put(command.bulks.clone(), &mut request);
+        request
+    }
 }
 
 /// The command writes, or runs a script, which may.
@@ -241,6 +253,20 @@ impl Transaction {
             .any(|command| command.spec.group == Group::Scripting)
     }
 
+    /// The requests of the queued commands that only read keys; `None` if a script may read any, or they are too long to
+    /// be looked at in one go.
+    #[must_use]
+    pub fn reads(&self) -> Option<Vec<(&'static CommandSpec, Bytes)>> {
+        let Some(queue) = self.queue.as_ref().filter(|queue| !queue.has_failed) else {
+            return Some(Vec::new());
+        };
+        let reads =
+            queue.commands.iter().filter(|it| it.slot.is_some() && it.spec.flags.contains(Flags::READONLY));
+        let is_known =
+            !self.has_script() && reads.clone().map(Queued::bytes).sum::<usize>() <= READ_BYTES_MAX;
+        is_known.then(|| reads.map(|it| (it.spec, queue.request(it).into_bytes())).collect())
+    }
+
     /// A queued command is not about keys: its reply is made here.
     #[must_use]
     pub fn is_mixed(&self) -> bool {
@@ -345,10 +371,7 @@ impl Taken {
     /// One of the commands as a request of its own.
     #[must_use]
     pub fn request(&self, command: &Queued) -> Rope {
-        let mut request = Rope::new();
-        encode_header(b'*', command.arguments, request.copied_mut());
-        self.queue.bulks.put(command.bulks.clone(), &mut request);
-        request
+        self.queue.request(command)
     }
 
     /// Appends one of the commands to a unit.

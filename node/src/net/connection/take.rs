@@ -12,8 +12,9 @@ use korum_protocol::command::{CommandId, CommandSpec, ResolveError, resolve};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::{Args, Parsed, ReplyWriter, RequestError};
 
+use super::between::waits_for_others;
 use super::relay::{Relay, Written};
-use super::{After, Connection, Refusal, Taken, waits_for_others};
+use super::{After, Connection, Refusal, Taken};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
@@ -375,6 +376,9 @@ impl Connection {
         self.batch.open(range, caller);
         let mut asker = Asker { session: &mut self.session, client: &self.place.client };
         let text = transaction::refuse(args, text, &mut asker);
+        if let Some(options) = &mut self.session.tracking {
+            options.is_marked = false;
+        }
         self.batch.reply(caller.version).error_bytes(&text);
         self.node.stats.of(worker_number()).add(Counter::Rejected, 1);
         if let Ok(spec) = find(args) {

@@ -43,15 +43,27 @@ pub struct Terms {
 struct Tracked {
     client: Arc<Client>,
     redirect: Option<Weak<Client>>,
-    /// It has read something since it was told that everything is outdated.
-    has_read: bool,
+    cache: Cache,
     is_broken: bool,
+}
+
+/// What a client's cache holds, as far as "everything is outdated" goes: one `FLUSHALL` says that for each partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cache {
+    /// Anything.
+    Filled,
+    /// It was told so, and has read nothing since on this connection.
+    Emptied,
+    /// The same, and it was not told when that came about again.
+    Passed,
 }
 
 #[derive(Default)]
 struct State {
     table: Table,
     clients: BTreeMap<u64, Tracked>,
+    /// Everything was outdated since the last [reminder](Tracker::remind).
+    is_reminder_due: bool,
 }
 
 /// The caches of a node's clients, and the nodes that want to be told.
@@ -106,7 +118,8 @@ impl Tracker {
     pub fn begin(&self, client: &Arc<Client>, redirect: Option<&Arc<Client>>, prefixes: &[&[u8]]) -> bool {
         let mut state = self.state();
         let redirect = redirect.map(Arc::downgrade);
-        let tracked = Tracked { client: Arc::clone(client), redirect, has_read: true, is_broken: false };
+        let tracked =
+            Tracked { client: Arc::clone(client), redirect, cache: Cache::Filled, is_broken: false };
         state.clients.insert(client.id, tracked);
         prefixes.iter().for_each(|prefix| state.table.want(prefix, client.id));
         let is_first = self.count.swap(state.clients.len(), Ordering::SeqCst) == 0;
@@ -138,6 +151,7 @@ impl Tracker {
         for flag in [Flag::Tracking, Flag::TrackingBroken, Flag::TrackingAll] {
             client.set_flag(flag, false);
         }
+        client.set_redirect(-1);
         is_last
     }
 
@@ -156,11 +170,11 @@ impl Tracker {
         self.state().table.prefixes(client.id).cloned().collect()
     }
 
-    /// The client that gets the messages of another one, if that is still there.
-    pub fn redirect(&self, client: &Client) -> Option<u64> {
+    /// Is the client gone that gets the messages of this one?
+    pub fn is_redirect_broken(&self, client: &Client) -> bool {
         let state = self.state();
-        let redirect = state.clients.get(&client.id)?.redirect.as_ref()?;
-        redirect.upgrade().map(|target| target.id)
+        let redirect = state.clients.get(&client.id).and_then(|tracked| tracked.redirect.as_ref());
+        redirect.is_some_and(|target| target.strong_count() == 0)
     }
 
     /// A client is about to read keys that it may keep. With `is_sure` they are remembered, in a table of these
@@ -175,9 +189,12 @@ impl Tracker {
         terms: &Terms,
     ) {
         let mut state = self.state();
-        let State { table, clients } = &mut *state;
+        let State { table, clients, .. } = &mut *state;
         if let Some(tracked) = clients.get_mut(&client.id) {
-            tracked.has_read = true;
+            let was_passed = std::mem::replace(&mut tracked.cache, Cache::Filled) == Cache::Passed;
+            if was_passed && hears_all {
+                tell(clients, &Ids::from_slice(&[client.id]), None, terms);
+            }
         }
         // Under bounds that were lowered, each read makes it a little smaller.
         let least = table.bytes().saturating_sub(SHRUNK_BYTES_MAX);
@@ -201,17 +218,15 @@ impl Tracker {
             return;
         }
         let mut state = self.state();
-        let State { table, clients } = &mut *state;
+        let State { table, clients, .. } = &mut *state;
         for key in keys {
-            let mut ids = table.changed(key);
-            ids.retain(|id| Some(*id) != spared);
-            tell(clients, &ids, Some(key), terms);
+            tell(clients, &table.changed(key, spared), Some(key), terms);
         }
     }
 
-    /// All that one client keeps may be outdated.
-    pub fn outdated(&self, client: &Client, terms: &Terms) {
-        tell(&mut self.state().clients, &Ids::from_slice(&[client.id]), None, terms);
+    /// What one client keeps of a key, or all that it keeps, may be outdated.
+    pub fn outdated(&self, client: &Client, key: Option<&[u8]>, terms: &Terms) {
+        tell(&mut self.state().clients, &Ids::from_slice(&[client.id]), key, terms);
     }
 
     /// Everything may be outdated.
@@ -220,10 +235,30 @@ impl Tracker {
             return;
         }
         let mut state = self.state();
-        let State { table, clients } = &mut *state;
+        let State { table, clients, is_reminder_due } = &mut *state;
+        *is_reminder_due = true;
         drop_aside(table.forget_all());
-        let ids: Ids = clients.iter().filter(|(_, it)| it.has_read).map(|(id, _)| *id).collect();
-        clients.values_mut().for_each(|it| it.has_read = false);
+        let ids: Ids =
+            clients.iter().filter(|(_, it)| it.cache == Cache::Filled).map(|(id, _)| *id).collect();
+        for tracked in clients.values_mut() {
+            tracked.cache = if tracked.cache == Cache::Filled { Cache::Emptied } else { Cache::Passed };
+        }
+        tell(clients, &ids, None, terms);
+    }
+
+    /// To be called now and then. Clients with `BCAST` may fill their caches through any connection, so they are told what
+    /// has passed them, and the next time at once.
+    pub fn remind(&self, terms: &Terms) {
+        let State { clients, is_reminder_due, .. } = &mut *self.state();
+        if !std::mem::take(is_reminder_due) {
+            return;
+        }
+        let mut ids = Ids::new();
+        for (id, tracked) in clients.iter_mut().filter(|(_, it)| it.client.has_flag(Flag::TrackingAll)) {
+            if std::mem::replace(&mut tracked.cache, Cache::Filled) == Cache::Passed {
+                ids.push(*id);
+            }
+        }
         tell(clients, &ids, None, terms);
     }
 
@@ -292,8 +327,9 @@ fn tell(clients: &mut BTreeMap<u64, Tracked>, ids: &Ids, key: Option<&[u8]>, ter
                     let is_news = !std::mem::replace(&mut tracked.is_broken, true);
                     if is_news && tracked.client.version() == ProtocolVersion::Resp3 {
                         let frame = Frame::write(ProtocolVersion::Resp3, |reply| {
-                            reply.push(1);
+                            reply.push(2);
                             reply.bulk(b"tracking-redir-broken");
+                            reply.integer(tracked.client.redirect());
                         });
                         tracked.client.push(frame, &terms.limits, terms.now);
                     }

@@ -65,14 +65,19 @@ impl Table {
     }
 
     /// The key has changed: whom to tell. Those who have read it have to read it again to be told once more.
-    pub fn changed(&mut self, key: &[u8]) -> Ids {
+    /// The one that is `spared` is not told, so it stays noted: it may have read the key behind its own change.
+    pub fn changed(&mut self, key: &[u8], spared: Option<u64>) -> Ids {
         let found = self.keys.find(key).and_then(|index| self.remove(index));
         let mut ids = found.map(|(_, ids)| ids).unwrap_or_default();
+        if let Some(id) = spared.filter(|id| ids.contains(id)) {
+            self.remember(key, id);
+        }
         for (prefix, wanting) in &self.prefixes {
             if key.starts_with(prefix) {
                 ids.extend(wanting.iter().copied());
             }
         }
+        ids.retain(|id| Some(*id) != spared);
         ids
     }
 
@@ -141,10 +146,10 @@ mod tests {
         table.remember(b"a", 2);
         table.remember(b"a", 1);
         table.remember(b"b", 3);
-        assert_eq!((table.len(), sorted(table.changed(b"a"))), (2, vec![1, 2]));
-        assert!(table.changed(b"a").is_empty());
+        assert_eq!((table.len(), sorted(table.changed(b"a", None))), (2, vec![1, 2]));
+        assert!(table.changed(b"a", None).is_empty());
         table.remember(b"a", 1);
-        assert_eq!(sorted(table.changed(b"a")), [1]);
+        assert_eq!(sorted(table.changed(b"a", None)), [1]);
     }
 
     #[test]
@@ -153,13 +158,13 @@ mod tests {
         table.want(b"user:", 1);
         table.want(b"", 2);
         table.remember(b"user:7", 3);
-        assert_eq!(sorted(table.changed(b"user:7")), [1, 2, 3]);
-        assert_eq!(sorted(table.changed(b"user:7")), [1, 2]);
-        assert_eq!(sorted(table.changed(b"use")), [2]);
+        assert_eq!(sorted(table.changed(b"user:7", None)), [1, 2, 3]);
+        assert_eq!(sorted(table.changed(b"user:7", None)), [1, 2]);
+        assert_eq!(sorted(table.changed(b"use", None)), [2]);
         assert_eq!(table.prefixes(1).collect::<Vec<_>>(), ["user:"]);
         table.leave(1);
         table.leave(2);
-        assert!(table.changed(b"user:7").is_empty() && table.prefix_count() == 0);
+        assert!(table.changed(b"user:7", None).is_empty() && table.prefix_count() == 0);
     }
 
     #[test]

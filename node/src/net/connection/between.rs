@@ -1,0 +1,182 @@
+//! A command that runs between two batches.
+//!
+//! For: running and counting it; while it waits, passing messages on to its client, and noticing that this has gone.
+//! Not here: which commands those are (`take`), what they do (`dispatch::{alone, blocking}`).
+
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use korum_protocol::command::{CommandId, CommandSpec};
+use korum_protocol::resp::Args;
+use korum_protocol::resp::request::RequestParser;
+use korum_protocol::rope::Rope;
+use tokio::io::AsyncWriteExt;
+
+use super::{Connection, Refusal};
+use crate::admin::stats::Counter;
+use crate::dispatch::keyless::Asker;
+use crate::dispatch::{alone, blocking, track};
+use crate::executor::worker_number;
+use crate::net::clients::{Client, Unblock};
+use crate::net::large::MESSAGES_BYTES;
+use crate::net::measure::Measure;
+use crate::net::socket::Socket;
+
+/// Pause between looks whether a client that waits and has sent more is still there. `WAIT` goes on for as long after it
+/// has closed: a client may send its last command, close its side, and read on.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+
+/// Messages that a client is sent while its command waits.
+#[derive(Default)]
+struct Meanwhile {
+    unwritten: VecDeque<Bytes>,
+    /// Of all that have left its outbox.
+    bytes: usize,
+}
+
+impl Connection {
+    /// Runs it; its reply goes to the output buffer.
+    pub(super) async fn run_alone_in_room(&mut self, spec: &'static CommandSpec, request: &[u8]) {
+        if self.is_large_exec(spec) {
+            match self.scratch(spec, request, || false).await {
+                Ok(mut scratch) => {
+                    scratch.give_way();
+                    self.run_alone(spec, request).await;
+                }
+                Err(why) => self.answer_refusal(Refusal { spec, why }).await,
+            }
+            return self.end_turn();
+        }
+        // It may wait for any time.
+        self.end_turn();
+        self.run_alone(spec, request).await;
+    }
+
+    async fn run_alone(&mut self, spec: &'static CommandSpec, request: &[u8]) {
+        let mut parser = RequestParser::unlimited();
+        let args = parser.whole(request).expect("a request that was parsed before");
+        let (caller, start) =
+            (self.session.caller(self.node.config().cluster.consistency), self.output.mark());
+        self.announce(spec, &args, caller);
+        let stats = self.node.stats.of(worker_number());
+        stats.add_own(Counter::Commands, 1);
+        let client = &self.place.client;
+        let began = self.node.clock().now();
+        client.touch(began, spec.full_name);
+        let measure = alone::is_work(spec).then(|| Measure::begin(&self.node, spec, &args));
+        let waits = waits_for_others(spec, &args);
+        let mut asker = Asker { session: &mut self.session, client };
+        let (mut has_closed, mut meanwhile) = (false, Meanwhile::default());
+        let is_left = async {
+            meanwhile.pass_on(&mut self.socket, client).await;
+            has_closed = true;
+            if spec.id == CommandId::Wait {
+                return tokio::time::sleep(LOOK_PAUSE).await;
+            }
+            // It is answered with what it has taken already, and takes nothing more.
+            client.wait_no_more(Unblock::Timeout);
+            std::future::pending().await
+        };
+        let run = async {
+            if blocking::runs_alone(spec, &args, caller) {
+                blocking::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
+            } else {
+                // Boxed, or each client that waits would hold the room of the largest of these.
+                Box::pin(alone::run(&self.node, spec, &args, caller, &mut asker, &mut self.output)).await;
+            }
+        };
+        let mut is_gone = tokio::select! {
+            biased;
+            () = run => false,
+            () = is_left, if waits => true,
+            () = client.killed() => true,
+        };
+        if meanwhile.bytes > 0 {
+            stats.add_own(Counter::BytesOut, meanwhile.bytes as u64);
+            track::after_messages(&self.node, spec, &args, &self.session, client);
+            let is_whole = tokio::select! {
+                biased;
+                written = meanwhile.finish(&mut self.socket) => written.is_ok(),
+                () = client.killed() => false,
+            };
+            if !is_whole {
+                self.output.truncate(start);
+                is_gone = true;
+            }
+        }
+        if has_closed && blocking::park::is_nothing(self.output.copied_since(start)) {
+            self.output.truncate(start);
+            is_gone = true;
+        }
+        client.set_unwritten(0);
+        if let Some(measure) = measure {
+            measure.end(&self.node, &args, || Some(spec), || (client.address.to_string(), client.name()));
+        }
+        self.count_call(spec.id, (!waits).then(|| self.node.clock().now().since(began)));
+        if let reply @ [b'-', ..] = self.output.copied_since(start) {
+            stats.add_error_reply(reply);
+            stats.commands.failed(spec.id, 1);
+        }
+        if self.session.end_command() {
+            self.output.truncate(start);
+        }
+        self.session.closing |= is_gone;
+    }
+}
+
+/// May the command wait for as long as its client says?
+pub(super) fn waits_for_others(spec: &CommandSpec, args: &Args<'_>) -> bool {
+    spec.id == CommandId::Wait || blocking::may_wait(spec, args)
+}
+
+/// Returns when the other side has closed. What it sends before that stays unread.
+async fn until_closed(socket: &mut Socket) {
+    while matches!(socket.has_more().await, Ok(true)) && !socket.is_ended().await {
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+}
+
+impl Meanwhile {
+    /// Writes messages as they come, until the other side has closed. Safe to cancel, if [`Self::finish`] follows.
+    async fn pass_on(&mut self, socket: &mut Socket, client: &Client) {
+        let mut is_written = true;
+        loop {
+            tokio::select! {
+                biased;
+                () = until_closed(socket) => return,
+                () = client.needed(), if is_written => self.take(client),
+                () = std::future::ready(()), if !is_written => {}
+            }
+            // One that reads nothing may close its side all the same.
+            is_written = match tokio::time::timeout(LOOK_PAUSE, self.finish(socket)).await {
+                Ok(Err(_)) => return,
+                outcome => outcome.is_ok(),
+            };
+            if is_written {
+                client.set_unwritten(0);
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn take(&mut self, client: &Client) {
+        let mut messages = Rope::new();
+        if let Some(outbox) = client.outbox() {
+            outbox.take(MESSAGES_BYTES, &mut messages);
+        }
+        client.set_unwritten(messages.len());
+        self.bytes += messages.len();
+        self.unwritten = messages.take_pieces();
+    }
+
+    /// Writes what has left the outbox. Safe to cancel.
+    async fn finish(&mut self, socket: &mut Socket) -> io::Result<()> {
+        while let Some(piece) = self.unwritten.front_mut() {
+            socket.write_all_buf(piece).await?;
+            self.unwritten.pop_front();
+        }
+        socket.flush().await
+    }
+}
