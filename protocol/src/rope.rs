@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-/// A string of at least so many bytes is held, a shorter one is copied, bytes: copying it takes some ten
+/// A string of at least so many bytes is held, a shorter one is copied as a rule, bytes: copying it takes some ten
 /// microseconds, as long as what the parting costs.
 pub const HELD_BYTES_MIN: usize = 64 << 10;
 /// Bytes at the front of a long reply that are copied, so that it can be looked at: more than its headers have.
@@ -190,16 +190,19 @@ impl Rope {
         }
     }
 
+    /// All bytes, in order, where they lie; no slice is empty.
+    pub fn slices(&self) -> impl Iterator<Item = &[u8]> {
+        let (mut at, last) = (0, self.held.strings.last().map_or(0, |(position, _)| *position));
+        let pairs = self.held.strings.iter().flat_map(move |(position, string)| {
+            [&self.bytes[std::mem::replace(&mut at, *position)..*position], &string[..]]
+        });
+        pairs.chain([&self.bytes[last..]]).filter(|slice| !slice.is_empty())
+    }
+
     /// Appends all bytes to `out`, as copies.
     pub fn copy_to(&self, out: &mut BytesMut) {
         out.reserve(self.len());
-        let mut at = 0;
-        for (position, string) in &self.held.strings {
-            out.extend_from_slice(&self.bytes[at..*position]);
-            out.extend_from_slice(string);
-            at = *position;
-        }
-        out.extend_from_slice(&self.bytes[at..]);
+        self.slices().for_each(|slice| out.extend_from_slice(slice));
     }
 
     /// The place after `prefix`, if the rope begins with it and no held string does.

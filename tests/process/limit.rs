@@ -233,6 +233,26 @@ fn a_limit_that_is_lowered_far_refuses_nothing_and_leaves_the_keys_that_are_read
 const MUCH: u64 = 40 << 20;
 
 #[test]
+fn replies_that_are_not_read_keep_no_values_that_were_replaced_though_they_share_them() {
+    let _alone = alone();
+    for length in [20_000, 200_000] {
+        let cluster = Cluster::start_with(1, &["--maxmemory-clients", "20mb"]);
+        let (mut writer, value) = (cluster.client(0), vec![b'v'; length]);
+        let keys: Vec<_> = (0..5_000_000 / length).map(|number| format!("{{k}}{number}")).collect();
+        let mut greedy: Vec<_> = (0..20).map(|_| cluster.client(0)).collect();
+        for reader in &mut greedy {
+            for key in &keys {
+                assert!(writer.call_bytes(&[b"SET", key.as_bytes(), &value]).expect("SET").is_ok());
+            }
+            reader.send(format!("MGET {0} {0}\r\n", keys.join(" ")).as_bytes()).expect("sent");
+            // Its reply has begun, or it was closed already.
+            let _ = reader.exactly(1);
+        }
+        wait::so("most are closed", || writer.figure("evicted_clients") > 10);
+    }
+}
+
+#[test]
 fn clients_that_read_nothing_are_closed_and_no_key_goes_for_them() {
     let _alone = alone();
     let cluster = Cluster::start(1);

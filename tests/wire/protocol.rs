@@ -208,3 +208,18 @@ fn quit_is_answered_and_closes() {
     let (bytes, closed) = connection.rest().expect("the rest");
     assert_eq!((String::from_utf8_lossy(&bytes).as_ref(), closed), ("+PONG\r\n", true));
 }
+
+#[test]
+fn shared_values_arrive_whole_and_as_they_were_read_however_full_the_socket_is() {
+    let server = Server::start();
+    let (mut client, mut other) = (server.connect(), server.connect());
+    let value = |number: usize| format!("{number:07}").repeat([1500, 2000, 9000, 30_000][number % 4]);
+    for number in 0..200 {
+        assert!(other.call(&format!("SET k{number} {}", value(number))).expect("SET").is_ok());
+        client.send(format!("GET k{number}\r\nSETRANGE k{number} 0 x\r\n").as_bytes()).expect("sent");
+    }
+    for number in 0..200 {
+        assert!(client.reply().expect("GET").text() == value(number), "value {number}");
+        assert_eq!(client.reply().expect("SETRANGE"), Reply::Integer(value(number).len() as i64));
+    }
+}

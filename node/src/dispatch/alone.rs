@@ -98,6 +98,7 @@ pub async fn run(
         CommandId::Watch | CommandId::Exec => {
             transaction::apart::run(node, spec, args, caller, asker, out).await
         }
+        CommandId::Keys => keys::run(node, args, caller, asker, out).await,
         _ => run_flat(node, spec, args, caller, asker, out.copied_mut()).await,
     }
 }
@@ -134,7 +135,6 @@ async fn run_flat(
         CommandId::FlushDb | CommandId::FlushAll => {
             return databases::flush(node, spec, args, None, caller, asker, out).await;
         }
-        CommandId::Keys => return keys::run(node, args, caller, asker, out).await,
         _ if settings::runs_alone(spec.id, args) => {
             return settings::run(node, spec.id, args, asker.session.port, &mut reply).await;
         }

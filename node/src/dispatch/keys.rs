@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use korum_protocol::command::resolve;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter, encode_request, reply_length};
+use korum_protocol::rope::{Mark, Rope};
 
 use super::assemble::array;
 use super::batch::Batch;
@@ -24,8 +25,6 @@ use crate::node::Node;
 const STEP_KEYS: usize = 4096;
 /// The same times the bytes of a pattern behind its first `*`, which may be tried at each place of each key.
 const STEP_TRIALS: usize = 8 * STEP_KEYS;
-/// Bytes of the reply that are put together at once.
-const COPIED_BYTES: usize = 1 << 20;
 
 /// `KEYS pattern`; the reply is appended to `out`.
 pub(super) async fn run(
@@ -33,33 +32,25 @@ pub(super) async fn run(
     args: &Args<'_>,
     caller: Caller,
     asker: &mut Asker<'_>,
-    out: &mut BytesMut,
+    out: &mut Rope,
 ) {
-    let (mut cursor, mut found, mut count) = (Bytes::from_static(b"0"), Vec::new(), 0);
+    let (mut cursor, mut found, mut count) = (Bytes::from_static(b"0"), Rope::new(), 0);
     loop {
         let reply = step(node, &cursor, &args[1], caller, asker).await;
         let Some((next, keys, keys_count)) = scanned(&reply) else {
             return out.extend_from_slice(&reply);
         };
         count = keys_count.saturating_add(count);
-        found.push(keys);
+        found.hold_rest(&keys[..].into(), Mark::default());
+        asker.client.set_unwritten(found.len());
         if &next[..] == b"0" {
             break;
         }
         cursor = next;
         tokio::task::yield_now().await;
     }
-    out.reserve(found.iter().map(Bytes::len).sum::<usize>() + 32);
-    ReplyWriter::new(out, caller.version).array(count);
-    let mut copied = 0;
-    for keys in found {
-        copied += keys.len();
-        out.extend_from_slice(&keys);
-        if copied >= COPIED_BYTES {
-            copied = 0;
-            tokio::task::yield_now().await;
-        }
-    }
+    ReplyWriter::holding(out, caller.version).array(count);
+    out.append(&found);
 }
 
 /// The reply of `SCAN cursor MATCH pattern COUNT …`.

@@ -38,11 +38,16 @@ impl Hoard {
             let mut clients = Vec::new();
             node.clients.for_each(|client| {
                 let bytes = client.memory();
-                if bytes > 0 {
+                if bytes + client.shared_bytes() > 0 {
                     clients.push((bytes, Arc::clone(client)));
                 }
             });
             self.held = clients.iter().map(|(bytes, _)| bytes).sum();
+            // Nobody knows whether the store still has what replies share. If much is left unexplained, it has not.
+            if limit > 0 && unexplained.saturating_sub(self.held) > limit / 2 {
+                clients.iter_mut().for_each(|(bytes, client)| *bytes += client.shared_bytes());
+                self.held = clients.iter().map(|(bytes, _)| bytes).sum();
+            }
             self.writes = clients.iter().map(|(_, client)| client.write_bytes()).sum();
             let closed = allowed(limit, self.held, unexplained)
                 .map_or(0, |allowed| close_worst(clients, allowed, node.clock().now()));

@@ -3,7 +3,7 @@
 //! For: room for a large request, running it in a batch of its own or in slices, and writing a little at a time.
 //! Not here: everything else about a connection (`connection`), how a command is cut (`dispatch::slices`).
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use crate::admin::stats::Counter;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
 use crate::dispatch::room::longest_answer;
 use crate::dispatch::slices::Slices;
-use crate::executor::{Effort, aside_if, worker_number};
-use crate::net::socket::Socket;
+use crate::executor::{aside_if, worker_number};
+use crate::net::socket::{IoSlices, Socket};
 use crate::store::Source;
 use crate::store::limit::Scratch;
 
@@ -186,38 +186,24 @@ impl Connection {
 
     /// Writes replies with long strings in them, which are shared with the store, or were.
     pub(super) async fn write_pieces(&mut self) -> io::Result<()> {
-        let copied = self.output.copied().len();
-        let pieces = self.output.take_pieces();
+        let (bytes, copied) = (self.output.len(), self.output.copied().len());
+        let pieces = Vec::from(self.output.take_pieces());
         let (socket, client) = (&mut self.socket, &self.place.client);
         let written = {
-            let write = async {
-                // A long `MGET` leaves thousands of short pieces, each of which would take a call of the system.
-                let (mut short, mut effort) = (Vec::new(), Effort::default());
-                for piece in &pieces {
-                    if short.len() + piece.len() >= HELD_BYTES_MIN {
-                        write_all(socket, client, &short).await?;
-                        short.clear();
-                    }
-                    if piece.len() < HELD_BYTES_MIN {
-                        short.extend_from_slice(piece);
-                    } else {
-                        write_all(socket, client, piece).await?;
-                    }
-                    effort.add(Duration::from_nanos(piece.len() as u64));
-                    effort.rest().await;
-                }
-                write_all(socket, client, &short).await
-            };
-            let mut write = std::pin::pin!(write);
+            let mut write = std::pin::pin!(write_all(socket, client, &pieces));
             loop {
-                // What nobody else has any more, this client alone holds; pieces of what was copied share it.
-                let own: usize = pieces.iter().filter(|piece| piece.is_unique()).map(Bytes::len).sum();
-                client.set_buffers(self.input.len(), own.max(copied));
+                // Shorter strings count as if they were copied; pieces of what was copied share it.
+                let shared =
+                    pieces.iter().filter(|piece| piece.len() >= HELD_BYTES_MIN && !piece.is_unique());
+                let own = copied.max(bytes - shared.map(Bytes::len).sum::<usize>());
+                client.set_buffers(self.input.len(), own);
                 if let Ok(written) = timeout(COUNT_ANEW, &mut write).await {
                     break written;
                 }
+                client.set_shared_bytes(bytes - own);
             }
         };
+        client.set_shared_bytes(0);
         self.node.discard(pieces.into_iter().collect());
         written
     }
@@ -315,17 +301,31 @@ impl Connection {
 }
 
 /// Writes a little at a time: a reader on the same machine takes as much as it is given, while other tasks wait.
-pub(super) async fn write_all(socket: &mut Socket, client: &Client, bytes: &[u8]) -> io::Result<()> {
-    let mut chunks = bytes.chunks(WRITE_BYTES).peekable();
-    while let Some(chunk) = chunks.next() {
-        tokio::select! {
-            biased;
-            written = socket.send(chunk) => written?,
-            () = client.killed() => return Err(io::ErrorKind::ConnectionAborted.into()),
-        }
-        if chunks.peek().is_some() {
-            tokio::task::yield_now().await;
+pub(super) async fn write_all(
+    socket: &mut Socket,
+    client: &Client,
+    pieces: &[impl AsRef<[u8]>],
+) -> io::Result<()> {
+    let (mut together, mut bytes) = (IoSlices::new(), 0);
+    for piece in pieces {
+        for chunk in piece.as_ref().chunks(WRITE_BYTES / 2) {
+            if bytes >= WRITE_BYTES {
+                write_together(socket, client, &mut together).await?;
+                together.clear();
+                bytes = 0;
+                tokio::task::yield_now().await;
+            }
+            together.push(IoSlice::new(chunk));
+            bytes += chunk.len();
         }
     }
-    Ok(())
+    write_together(socket, client, &mut together).await
+}
+
+async fn write_together(socket: &mut Socket, client: &Client, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+    tokio::select! {
+        biased;
+        written = socket.send_slices(slices) => written,
+        () = client.killed() => Err(io::ErrorKind::ConnectionAborted.into()),
+    }
 }

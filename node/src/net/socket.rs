@@ -4,16 +4,21 @@
 //! goes the same way every time.
 //! Not here: how TLS begins (`tls`), the door to the network (`env::transport`), on which both stand.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
+use korum_protocol::rope::Rope;
+use smallvec::SmallVec;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::env::transport::{OwnedReadHalf, OwnedWriteHalf, TcpStream, is_ended, offer};
 
 /// What TLS stands on, whichever side began.
 pub type TlsStream = tokio_rustls::TlsStream<Carrier>;
+
+/// Bytes that lie apart and are written together.
+pub type IoSlices<'a> = SmallVec<[IoSlice<'a>; 12]>;
 
 /// An open connection.
 #[derive(Debug)]
@@ -83,6 +88,30 @@ impl Socket {
     pub fn offer(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Self::Plain(stream) = self else { return Ok(0) };
         offer(stream, bytes)
+    }
+
+    /// The same for all of a rope, in one call of the system.
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    pub fn offer_rope(&mut self, rope: &Rope) -> io::Result<usize> {
+        let Self::Plain(stream) = self else { return Ok(0) };
+        let slices: IoSlices<'_> = rope.slices().map(IoSlice::new).collect();
+        match Pin::new(stream).poll_write_vectored(&mut Context::from_waker(Waker::noop()), &slices) {
+            Poll::Ready(taken) => taken,
+            Poll::Pending => Ok(0),
+        }
+    }
+
+    /// As [`Self::send`], for bytes that lie apart.
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    pub async fn send_slices(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+        match self {
+            Self::Plain(stream) => send_slices(stream, slices).await,
+            Self::Tls(stream) => send_slices(stream, slices).await,
+        }
     }
 
     /// Moves it to the runtime that this is called on.
@@ -186,6 +215,17 @@ impl WriteHalf {
         }
     }
 
+    /// As [`Socket::send_slices`].
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    pub async fn send_slices(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+        match self {
+            Self::Plain(half) => send_slices(half, slices).await,
+            Self::Tls(half) => send_slices(half, slices).await,
+        }
+    }
+
     /// Says that nothing more will come.
     ///
     /// # Errors
@@ -196,6 +236,21 @@ impl WriteHalf {
             Self::Tls(half) => half.shutdown().await,
         }
     }
+}
+
+async fn send_slices(
+    writer: &mut (impl AsyncWrite + Unpin),
+    mut slices: &mut [IoSlice<'_>],
+) -> io::Result<()> {
+    // Leaves out empty ones at the front, so that taking nothing means the end.
+    IoSlice::advance_slices(&mut slices, 0);
+    while !slices.is_empty() {
+        match writer.write_vectored(slices).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            taken => IoSlice::advance_slices(&mut slices, taken),
+        }
+    }
+    writer.flush().await
 }
 
 /// The plain socket under TLS. It can go to another runtime while the session above it stays.

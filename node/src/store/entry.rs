@@ -248,15 +248,16 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// A large string that is kept so that it can be held on to without copying.
+    /// A string that is kept so that it can be held on to without copying.
+    #[must_use]
+    pub fn shareable(self) -> Option<&'a Bytes> {
+        if let Value::String(StringValue::Bytes(bytes)) = self.wide()?.value() { Some(bytes) } else { None }
+    }
+
+    /// Such a one, if it is large.
     #[must_use]
     pub(super) fn to_shared(self) -> Option<Bytes> {
-        match self.wide()?.value() {
-            Value::String(StringValue::Bytes(bytes)) if bytes.len() >= LARGE_VALUE_BYTES => {
-                Some(bytes.clone())
-            }
-            _ => None,
-        }
+        self.shareable().filter(|bytes| bytes.len() >= LARGE_VALUE_BYTES).cloned()
     }
 
     /// When it ends, Unix ms.

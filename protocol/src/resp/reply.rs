@@ -152,9 +152,12 @@ impl<'a> ReplyWriter<'a> {
 
     /// As [`Self::bulk`], for a string that can be held on to: a long one is not copied.
     pub fn bulk_held(&mut self, string: &Bytes) {
-        let Some(held) = self.held.as_mut().filter(|_| string.len() >= HELD_BYTES_MIN) else {
-            return self.bulk(string);
-        };
+        if string.len() >= HELD_BYTES_MIN { self.bulk_shared(string) } else { self.bulk(string) }
+    }
+
+    /// The same at any length, for one that is an allocation of its own and mostly goes straight to a socket.
+    pub fn bulk_shared(&mut self, string: &Bytes) {
+        let Some(held) = &mut self.held else { return self.bulk(string) };
         encode_header(b'$', string.len(), self.out);
         held.push(self.out.len(), string.clone());
         self.out.put_slice(b"\r\n");

@@ -3,11 +3,12 @@
 //! For: the commands on whole strings: get, set, with and without conditions and deadlines.
 //! Next: `number` counts, `range` works on parts, `lcs` compares.
 
-use super::args::{integer, invalid_expire, is, wrong_number};
+use korum_protocol::resp::ReplyWriter;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
+use super::args::{integer, invalid_expire, is, wrong_number};
 use super::{Call, SYNTAX_ERROR, Stop, reply_long_string, reply_string};
-use crate::store::{Classes, ValueRef};
+use crate::store::{Classes, EntryRef, StringRef, ValueRef};
 
 pub mod float;
 pub mod lcs;
@@ -23,6 +24,9 @@ mod tests;
 pub use lcs::lcs;
 pub use number::{decr, decrby, incr, incrby, incrbyfloat};
 pub use range::{append, getrange, setrange, strlen, substr};
+
+/// From so many bytes on a string goes from the store to the socket without a copy: that takes longer than sharing it.
+const UNCOPIED_BYTES_MIN: usize = 12 << 10;
 
 /// When a key is to end, as an option says it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,12 +119,21 @@ fn reply_get(call: &mut Call<'_>) -> Result<(), Stop> {
         return Ok(());
     };
     let string = super::string_of(entry.value())?;
-    if string.len() < HELD_BYTES_MIN {
-        reply_string(&mut call.reply, string);
-    } else {
+    if !reply_stored(&mut call.reply, entry, string) {
         reply_long_string(call, place);
     }
     Ok(())
+}
+
+/// Answers the string of an entry; false, with nothing done, for a long one that was changed in place.
+#[inline]
+fn reply_stored(reply: &mut ReplyWriter<'_>, entry: EntryRef<'_>, string: StringRef<'_>) -> bool {
+    match string.len() {
+        UNCOPIED_BYTES_MIN.. if let Some(shared) = entry.shareable() => reply.bulk_shared(shared),
+        HELD_BYTES_MIN.. => return false,
+        _ => reply_string(reply, string),
+    }
+    true
 }
 
 /// `GET key`
@@ -263,11 +276,12 @@ pub fn mget(call: &mut Call<'_>) {
             return call.reply.error(REPLY_TOO_LARGE);
         }
         let place = call.place(index);
-        match call.looks.read(call.keyspace, place, call.now_ms, call.effects).map(|entry| entry.value()) {
-            Some(ValueRef::String(string)) if string.len() < HELD_BYTES_MIN => {
-                reply_string(&mut call.reply, string);
+        match call.looks.read(call.keyspace, place, call.now_ms, call.effects) {
+            Some(entry) if let ValueRef::String(string) = entry.value() => {
+                if !reply_stored(&mut call.reply, entry, string) {
+                    reply_long_string(call, place);
+                }
             }
-            Some(ValueRef::String(_)) => reply_long_string(call, place),
             Some(_) | None => call.reply.null(),
         }
     }

@@ -8,7 +8,7 @@ use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{BufMut, BytesMut};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncReadExt;
 
@@ -61,7 +61,7 @@ impl Connection {
         let bytes = self.output.len();
         self.place.client.set_buffers(self.input.len(), bytes);
         if self.output.is_flat() {
-            Box::pin(write_all(&mut self.socket, &self.place.client, self.output.copied())).await?;
+            Box::pin(write_all(&mut self.socket, &self.place.client, &[self.output.copied()])).await?;
         } else {
             Box::pin(self.write_pieces()).await?;
         }
@@ -79,15 +79,19 @@ impl Connection {
     #[inline]
     pub(super) fn write_at_once(&mut self) -> io::Result<bool> {
         let bytes = self.output.len();
-        if bytes > KEPT_BUFFER_BYTES || !self.output.is_flat() {
+        if bytes > KEPT_BUFFER_BYTES {
             return Ok(false);
         }
-        let taken = if bytes == 0 { 0 } else { self.socket.offer(self.output.copied())? };
+        let taken = match bytes {
+            0 => 0,
+            _ if self.output.is_flat() => self.socket.offer(self.output.copied())?,
+            _ => self.socket.offer_rope(&self.output)?,
+        };
         if taken == bytes {
             self.end_write(bytes);
-        } else {
+        } else if taken > 0 {
             self.node.stats.of(worker_number()).add_own(Counter::BytesOut, taken as u64);
-            self.output.copied_mut().advance(taken);
+            self.output = Rope::from(&self.output.flat()[taken..]);
         }
         Ok(taken == bytes)
     }

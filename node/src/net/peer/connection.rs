@@ -3,6 +3,7 @@
 //! For: reading whole, checked frames, those that arrive in pieces too, and writing many with few system calls.
 //! Not here: what is in them. The form of a frame is `protocol::peer::frame`.
 
+use std::io::IoSlice;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +14,7 @@ use korum_protocol::peer::piece::{Assembly, Begun, PIECE};
 use tokio::io::AsyncReadExt;
 
 use super::PeerError;
-use crate::net::socket::{ReadHalf, Socket, WriteHalf};
+use crate::net::socket::{IoSlices, ReadHalf, Socket, WriteHalf};
 
 /// Bytes asked from the socket at once: several hundred small effects, and small enough for every link.
 const READ_BYTES: usize = 64 << 10;
@@ -199,19 +200,15 @@ impl FrameWriter {
     /// When the socket fails.
     pub async fn write_parts(&mut self, kind: u8, parts: &[&[u8]]) -> Result<(), PeerError> {
         self.buffer.extend_from_slice(&frame::header_of_parts(self.version, kind, parts));
-        for part in parts {
-            self.write_raw(part).await?;
-        }
-        Ok(())
-    }
-
-    async fn write_raw(&mut self, bytes: &[u8]) -> Result<(), PeerError> {
-        if bytes.len() >= DIRECT_BYTES {
-            self.flush().await?;
-            self.socket.send(bytes).await?;
+        if parts.iter().map(|part| part.len()).sum::<usize>() >= DIRECT_BYTES {
+            let all = std::iter::once(&self.buffer[..]).chain(parts.iter().copied());
+            let mut slices: IoSlices<'_> = all.map(IoSlice::new).collect();
+            self.socket.send_slices(&mut slices).await?;
+            drop(slices);
+            self.buffer.clear();
             return Ok(());
         }
-        self.buffer.extend_from_slice(bytes);
+        parts.iter().for_each(|part| self.buffer.extend_from_slice(part));
         if self.buffer.len() >= WRITE_BYTES { self.flush().await } else { Ok(()) }
     }
 
