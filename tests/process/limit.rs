@@ -2,7 +2,8 @@
 //!
 //! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit; `scratch`, with
 //! writes that copy them; `leeway`, with those that make them; `promise`, where a replica has less room for them than its primary; `joining`, where a new
-//! node has less room than its share takes.
+//! node has less room than its share takes; `fairness`, where no write is the cause;
+//! `uses`, where another node goes on evicting.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,10 +15,12 @@ use korum_tests::harness::{alone, wait};
 
 mod brim;
 mod copies;
+mod fairness;
 mod joining;
 mod leeway;
 mod promise;
 mod scratch;
+mod uses;
 
 const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 /// Room for data that a node has under its limit, bytes.

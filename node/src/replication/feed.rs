@@ -9,7 +9,7 @@ use korum_protocol::rope::Rope;
 
 use super::effect::Effects;
 use super::link::{Link, Place};
-use super::message::{Body, Message, SERVICE_BYTES};
+use super::message::{Body, Message, SERVICE_BYTES, USES_SINCE};
 use super::primary::{Piece, Sent, told};
 use super::progress::Progress;
 use crate::store::parts::{Budget, PartsId};
@@ -110,6 +110,13 @@ impl Feed<'_> {
             bytes: entries,
         });
         self.progress.note_sent(range);
+        let mut report = Rope::new();
+        if keys > 0 && self.link.speaks(USES_SINCE) {
+            self.keyspace.report_uses(range, report.copied_mut());
+        }
+        if !report.is_empty() {
+            self.send(Body::Uses { bytes: &report });
+        }
         Sent { what: Piece::NextChunk, bytes, keys: keys.into(), place }
     }
 

@@ -11,6 +11,7 @@ use korum_protocol::rope::Rope;
 
 use super::history::{PATH_MAX, Path};
 use crate::store::HashPosition;
+use crate::store::position::PLACE_BYTES;
 use crate::store::served::{SERVICES_MAX, Service, Token};
 
 /// Bytes of a frame's header: epoch and last position.
@@ -124,7 +125,15 @@ pub enum Body<B> {
         /// The path of the primary's copy, which is the copy's from now on.
         path: Path,
     },
+    /// Keys were used so often. It carries no sequence, and nobody waits for it.
+    Uses {
+        /// The report (`store::evict::uses`).
+        bytes: B,
+    },
 }
+
+/// The first version of the peer protocol that knows [`Body::Uses`].
+pub(super) const USES_SINCE: u8 = 19;
 
 const EFFECTS: u8 = 1;
 const PASSING: u8 = 2;
@@ -133,9 +142,8 @@ const CHUNK: u8 = 4;
 const COMPLETE: u8 = 5;
 const REPAIR: u8 = 6;
 const PART: u8 = 7;
+const USES: u8 = 8;
 
-/// Bytes of a position in hash order.
-const PLACE_BYTES: usize = 6;
 /// Bytes of a service: its place and three numbers.
 pub const SERVICE_BYTES: usize = PLACE_BYTES + 24;
 /// Bytes of a copy's position.
@@ -155,7 +163,10 @@ impl<B: Payload> Message<B> {
     #[must_use]
     pub fn size(&self) -> usize {
         let payload = match &self.body {
-            Body::Effects { bytes, .. } | Body::Passing { bytes } | Body::Part { bytes, .. } => bytes.size(),
+            Body::Effects { bytes, .. }
+            | Body::Passing { bytes }
+            | Body::Part { bytes, .. }
+            | Body::Uses { bytes } => bytes.size(),
             Body::Chunk { services, bytes, .. } => 4 + SERVICE_BYTES * services.len() + bytes.size(),
             Body::Compare { path, .. } | Body::Complete { path } => POSITION_BYTES * path.len(),
             Body::Repair { path, steps, ahead, services, bytes, .. } => {
@@ -211,6 +222,10 @@ impl<B: Payload> Message<B> {
             Body::Part { begins, bytes } => {
                 head(PART, 5);
                 out.copied_mut().put_u8(u8::from(*begins));
+                put_bytes(out, bytes);
+            }
+            Body::Uses { bytes } => {
+                head(USES, 4);
                 put_bytes(out, bytes);
             }
             Body::Complete { path } => {
@@ -318,6 +333,7 @@ pub fn decode<'a>(input: &mut &'a [u8]) -> Result<Message<&'a [u8]>, Malformed> 
             bytes: take_bytes(input)?,
         },
         PASSING => Body::Passing { bytes: take_bytes(input)? },
+        USES => Body::Uses { bytes: take_bytes(input)? },
         COMPARE => Body::Compare { question: u64_of(input)?, path: take_path(input)? },
         CHUNK => {
             let from = u64_of(input)?;

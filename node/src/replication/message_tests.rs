@@ -40,6 +40,7 @@ pub fn messages() -> Vec<Message<&'static [u8]>> {
         at(Body::Chunk { from: 1, to: u64::MAX, services: vec![service(2)], bytes: b"chunk" }),
         at(Body::Part { begins: true, bytes: b"part" }),
         at(Body::Complete { path: [position(3, 11)].into_iter().collect() }),
+        at(Body::Uses { bytes: b"report" }),
     ]
 }
 

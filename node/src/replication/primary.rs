@@ -18,7 +18,7 @@ use super::effect::{Effects, REACH_SINCE, Reach};
 use super::feed::Feed;
 use super::history::History;
 use super::link::{Link, Place};
-use super::message::{Body, Message};
+use super::message::{Body, Message, USES_SINCE};
 use super::replica::in_order;
 pub use super::waits::{Settlement, Waits};
 use crate::dispatch::blocking::park::Waiter;
@@ -181,6 +181,18 @@ impl Primary {
             effects
                 .places()
                 .for_each(|place| self.waiting.dismiss_groups(place, |key| keyspace.is_vacant(key)));
+        }
+    }
+
+    /// Tells the copies how often keys were used, if the report has any.
+    pub fn report_uses(&self, partition: PartitionId, report: &Rope) {
+        if report.is_empty() {
+            return;
+        }
+        let links =
+            self.copies.iter().filter(|copy| copy.is_fed() && !copy.is_outrun()).filter_map(PeerCopy::link);
+        for link in links.filter(|link| link.speaks(USES_SINCE)) {
+            link.append(&Message { partition, era: self.era, body: Body::Uses { bytes: report } });
         }
     }
 

@@ -128,6 +128,7 @@ pub fn receive(
             keyspace.apply_part(*begins, bytes, source, garbage)?;
         }
         Body::Complete { path } => history.replace(path),
+        Body::Uses { bytes } => keyspace.adopt_uses(bytes),
     }
     Ok(None)
 }
@@ -202,7 +203,7 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
         | Body::Chunk { bytes, .. }
         | Body::Part { bytes, .. }
         | Body::Repair { bytes, .. } => bytes,
-        Body::Compare { .. } | Body::Complete { .. } => &[],
+        Body::Compare { .. } | Body::Complete { .. } | Body::Uses { .. } => &[],
     };
     let mut strings = Strings::default();
     for effect in Effect::each(bytes) {

@@ -52,13 +52,14 @@ pub(super) struct Arena {
     /// Bytes allocated for chunks.
     allocated: u32,
     /// Bytes that are still to come at least: chunks for them need not grow.
-    expected: u32,
+    expected: u16,
+    bookmark: u16,
 }
 
 impl Arena {
     /// An empty one for entries of so many bytes together, and a few more.
     pub(super) fn with_room(bytes: usize) -> Self {
-        Self { expected: (bytes + bytes / 32) as u32, ..Self::default() }
+        Self { expected: (bytes + bytes / 32).try_into().unwrap_or(u16::MAX), ..Self::default() }
     }
 
     /// Bytes of all entries in it.
@@ -69,6 +70,16 @@ impl Arena {
     /// Is something still to come that it was made for?
     pub(super) fn expects_more(&self) -> bool {
         self.expected > 0
+    }
+
+    /// The end of an entry that was noted last; 0 once entries have moved.
+    pub(super) fn bookmark(&self) -> usize {
+        self.bookmark.into()
+    }
+
+    /// Notes one, unless it is behind the first eight chunks: hardly any arena has more.
+    pub(super) fn set_bookmark(&mut self, end: usize) {
+        self.bookmark = end.try_into().unwrap_or(self.bookmark);
     }
 
     /// Bytes allocated.
@@ -137,7 +148,7 @@ impl Arena {
     }
 
     fn add_chunk(&mut self, len: usize) {
-        let wanted = self.expected.max(self.used / 32) as usize;
+        let wanted = u32::from(self.expected).max(self.used / 32) as usize;
         let bytes = fitting(len.max(wanted.min(CHUNK_BYTES)));
         let chunk = new_chunk(bytes);
         if self.first.is_empty() {
@@ -176,7 +187,7 @@ impl Arena {
         assert!(offset >> OFFSET_BITS == 0, "a segment that cannot be split keeps little in its arena");
         self.last += len as u32;
         self.used += len as u32;
-        self.expected = self.expected.saturating_sub(len as u32);
+        self.expected = self.expected.saturating_sub(len as u16);
         (offset, &mut self.chunk_mut(index)[start..start + len])
     }
 
@@ -231,7 +242,7 @@ impl Arena {
         let mut more = std::mem::take(&mut self.more).into_vec();
         self.allocated -= more.drain(count - 1..).map(|chunk| chunk.len() as u32).sum::<u32>();
         self.more = more.into();
-        (self.last, self.used) = (last as u32, used as u32);
+        (self.last, self.used, self.bookmark) = (last as u32, used as u32, 0);
         // As much room as a new one would have.
         let fits = fitting((last + used / 32).min(CHUNK_BYTES));
         let chunk = self.chunk_mut(count - 1);

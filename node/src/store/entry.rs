@@ -153,6 +153,11 @@ impl<'a> EntryRef<'a> {
         self.bytes[0] & DEAD != 0
     }
 
+    /// It has no deadline, and gets none without being written anew.
+    pub(super) fn is_lasting(self) -> bool {
+        self.bytes[0] & DEADLINE == 0 && self.kind() != KIND_FAR
+    }
+
     /// Whether it was used since the hand of evictions came by.
     pub(super) fn was_used(self) -> bool {
         self.bytes[0] & USED != 0

@@ -5,6 +5,9 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+/// Bytes of a position in a message.
+pub const PLACE_BYTES: usize = 6;
+
 /// How many bits of a key's hash its position keeps: a partition number still fits beside it in a
 /// 64-bit scan cursor, and two of a million keys share a position once in 500 partitions.
 pub const POSITION_BITS: u32 = 48;

@@ -446,11 +446,42 @@ impl Segment {
         self.index.insert(hash, Reference::new(moved), hashes(seed, &self.arena, &self.wide));
     }
 
-    /// Shows all entries with their offsets, the oldest first, and gives each the heat that is returned for it.
+    /// The offset before which no entry can have a deadline, and how many were looked at to find it. Where only keys with
+    /// one are evicted, the others gather at the front.
+    pub(super) fn skip_lasting(&mut self) -> (usize, usize) {
+        let (mut end, mut looked) = (self.arena.bookmark(), 0);
+        while let Some(offset) = self.arena.next(end)
+            && let entry = self.at(offset)
+            && (entry.is_dead() || entry.is_lasting())
+        {
+            (end, looked) = (offset + entry.packed_len(), looked + 1);
+            self.arena.set_bookmark(end);
+        }
+        (end, looked)
+    }
+
+    /// Gives heat and access mark to the entry at a position, if there is one.
+    pub(super) fn set_heat(&mut self, seed: u64, position: HashPosition, heat: Heat, access: u32) {
+        let is_there =
+            |reference: Reference| HashPosition::of(seed, self.at(reference.offset()).key()) == position;
+        if let Some(bucket) = self.index.find(position.table_hash(), is_there) {
+            let entry = self.arena.at_mut(self.reference(bucket).offset());
+            entry::set_heat(entry, heat);
+            entry::set_access(entry, access);
+        }
+    }
+
+    /// Shows the entries `from` an offset on with their offsets, the oldest first, and gives each the heat that is returned for it.
     #[inline]
-    pub(super) fn pass(&mut self, mut heat_of: impl FnMut(usize, EntryRef<'_>, Outline<'_>) -> Heat) {
-        self.fetch_front(usize::MAX);
-        let mut end = 0;
+    pub(super) fn pass(
+        &mut self,
+        from: usize,
+        mut heat_of: impl FnMut(usize, EntryRef<'_>, Outline<'_>) -> Heat,
+    ) {
+        if from == 0 {
+            self.fetch_front(usize::MAX);
+        }
+        let mut end = from;
         while let Some(start) = self.arena.next(end) {
             let (ahead, mut fetched, mut at) = (self.arena.next_chunk(start), 0, 0);
             let chunk = self.arena.rest_of_chunk(start);
@@ -536,6 +567,10 @@ impl Segment {
                 continue;
             }
             living += 1;
+            assert!(
+                offset >= self.arena.bookmark() || entry.is_lasting(),
+                "no deadline is before the bookmark"
+            );
             let Outline { key, packed_len, heap_bytes } = entry.outline();
             assert_eq!((key, packed_len, heap_bytes), (entry.key(), entry.packed_len(), entry.heap_bytes()));
             assert!(entry.first_due() >= self.soonest, "no deadline is sooner than the soonest");

@@ -430,6 +430,11 @@ impl Table {
             .filter(move |entry| HashPosition::of(seed, entry.key()) == position)
     }
 
+    /// The one whose entries take most. O(N) with some thousand entries each.
+    pub(super) fn largest_segment(&self) -> Option<&Segment> {
+        self.segments.iter().max_by_key(|segment| segment.entry_bytes())
+    }
+
     /// Says from when on something of the segment of `position` is due.
     pub(super) fn set_soonest(&mut self, position: HashPosition, soonest: u64) {
         if let Some(index) = self.segment_index(position) {

@@ -22,12 +22,13 @@
 //! | 16 | a key that is renamed, moved or copied is named in place of its value, and many members that are removed are not named (the node's `replication::effect::Reach`) |
 //! | 17 | nor is a long member that is removed or moved |
 //! | 18 | many changes of one collection name its key once; a node of 16 or 17 is told everything in full |
+//! | 19 | a primary tells its copies how often keys were used (the node's `store::evict::uses`) |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 18;
+pub const VERSION: u8 = 19;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

@@ -42,7 +42,7 @@ impl Ghost {
         mover.row(&mut self.prints);
     }
 
-    /// Remembers a key, in up to as many places as there are keys (`len`).
+    /// Remembers a key, in up to as many places as there are keys that may go (`len`).
     pub fn note(&mut self, position: HashPosition, heat: Heat, len: usize) {
         self.noted = self.noted.saturating_add(1);
         let earned = PLACES_KEPT.max(PLACES_PER_NOTE.saturating_mul(self.noted as usize));

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use korum_protocol::rope::Rope;
 use rand::RngExt;
 use smallvec::SmallVec;
 
 use super::census::Census;
 use super::threshold::Threshold;
-use super::{Order, Policy};
+use super::{Heat, Order, Policy, uses};
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
 use crate::store::entry::Outline;
@@ -75,6 +76,8 @@ pub struct Hand {
     candidates: Vec<Candidate>,
     /// Keys that do not go in the next visits.
     pub spared: Vec<Bytes>,
+    /// What the last visit has to tell copies of the [uses](super::uses) of keys, if its effects are recorded.
+    pub report: Rope,
     random: Random,
 }
 
@@ -93,6 +96,7 @@ impl Hand {
             owed: 0.0,
             candidates: Vec::new(),
             spared: Vec::new(),
+            report: Rope::new(),
             random,
         }
     }
@@ -141,12 +145,14 @@ impl Hand {
         let until = keyspace.table.segment(self.at).map_or(HashPosition::END, |(range, _)| range.until);
         let (mut visit, ghost_each) =
             (Visit::default(), keyspace.ghost.heap_bytes() / keyspace.table.len().max(1));
+        let reports = effects.is_recording() && wish.policy.order == Order::Use;
+        let seed = reports.then(|| keyspace.table.seed());
+        self.report.clear();
         if let Some(segment) = keyspace.table.segment_mut(self.at) {
             let beside_each =
                 ghost_each + (segment.heap_bytes() - segment.entry_bytes()) / segment.len().max(1);
-            let own = self.judge(segment, wish);
-            visit =
-                Visit { keys: segment.len(), bytes: own + beside_each * self.candidates.len(), evicted: 0 };
+            visit = self.judge(segment, wish, seed);
+            visit.bytes += beside_each * self.candidates.len();
             self.choose(segment, wish);
             let mut bytes = 0;
             let chosen = self.candidates.iter().map(|candidate| segment.at(candidate.offset as usize));
@@ -164,7 +170,7 @@ impl Hand {
                 effects.notices.add(Classes::EVICTED, "evicted", key);
                 effects.delete(place);
                 if wish.policy.order == Order::Use {
-                    keyspace.ghost.note(place.position, *heat, keyspace.table.len());
+                    keyspace.ghost.note(place.position, *heat, wish.policy.count(keyspace));
                 }
             }
             visit.evicted = victims.len();
@@ -177,20 +183,24 @@ impl Hand {
         visit
     }
 
-    /// Ages all keys of a segment; those that may go become the candidates. Returns their bytes.
-    fn judge(&mut self, segment: &mut Segment, wish: &Wish) -> usize {
+    /// Ages the keys of a segment; those that may go become the candidates. With the `seed` of positions, uses are reported.
+    fn judge(&mut self, segment: &mut Segment, wish: &Wish, seed: Option<u64>) -> Visit {
         if self.policy.replace(wish.policy) != Some(wish.policy) {
             self.threshold = Threshold::default();
         }
         // High ages take their steps in different rounds in different partitions.
         let turn = self.round + self.partition;
         let (usual, now) = (self.census, seconds(wish.now_ms));
-        let (keys_per_byte, mut all_bytes, mut bytes) = (usual.keys_per_byte(), 0, 0);
+        let (keys_per_byte, mut keys, mut all_bytes, mut bytes) = (usual.keys_per_byte(), 0, 0, 0);
         self.candidates.clear();
-        segment.pass(|offset, entry, Outline { key, heap_bytes: size, .. }| {
+        let (from, skipped) = if wish.policy.is_volatile { segment.skip_lasting() } else { (0, 0) };
+        segment.pass(from, |offset, entry, Outline { key, heap_bytes: size, .. }| {
             let may_go = wish.policy.lets_go(key, entry) && !self.spared.iter().any(|it| it == key);
             let mut heat = entry.heat().passed(entry.was_used(), turn);
-            all_bytes += size;
+            (keys, all_bytes) = (keys + 1, all_bytes + size);
+            if let Some(seed) = seed.filter(|_| heat.is_news(entry.heat())) {
+                uses::put(self.report.copied_mut(), HashPosition::of(seed, key), Heat::unseen(heat.uses()));
+            }
             let mut is_fresh = heat.is_fresh();
             if entry.heat().is_unseen() {
                 let idle_seconds = entry.idle_seconds(now);
@@ -214,9 +224,9 @@ impl Hand {
             heat
         });
         self.threshold.note(self.candidates.iter().map(|candidate| candidate.coldness));
-        self.census.count(segment.len(), all_bytes);
+        self.census.count(keys, all_bytes);
         self.census.fade();
-        bytes
+        Visit { keys: keys + skipped, bytes, evicted: 0 }
     }
 
     /// Keeps the candidates that are to go, the coldest first.

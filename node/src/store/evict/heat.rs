@@ -48,6 +48,18 @@ impl Heat {
         Self::new((uses + 2) % (USES_MAX + 1), 0)
     }
 
+    /// For a copy: its age will be told by its access mark, when a hand first comes by there.
+    pub(super) fn unseen(uses: u8) -> Self {
+        Self::new(uses, 0)
+    }
+
+    /// Are copies to hear of it, if it was this `before` the hand came by? Of the first, third and seventh use they are.
+    #[inline]
+    pub(super) fn is_news(self, before: Self) -> bool {
+        let told = if before.is_unseen() { 0 } else { before.uses() };
+        self.uses() > told && (told == 0 || (self.uses() + 1).is_power_of_two())
+    }
+
     /// Rounds in which it was used, up to seven: a burst counts once.
     pub const fn uses(self) -> u8 {
         self.0 >> STEP_BITS

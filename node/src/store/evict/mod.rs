@@ -9,15 +9,17 @@
 //! **By use**, coldness is the time since the last use over the number of uses (`heat`), more for large keys and less for
 //! small ones; after Hyperbolic Caching (Blankstein et al., USENIX ATC 2017). As in S3-FIFO (Yang et al., SOSP 2023), a key
 //! that is never used goes soon, and one that comes back is known (`ghost`). A read sets one bit, and moves nothing.
+//! Copies see no reads, and are told (`uses`).
 
 mod census;
 mod ghost;
 mod hand;
 mod heat;
 mod threshold;
+mod uses;
 
-use super::EntryRef;
 use super::reserved::is_reserved;
+use super::{EntryRef, Keyspace};
 
 pub(super) use ghost::Ghost;
 pub use hand::{Hand, ROUND_SHARE, Visit, Wish};
@@ -54,6 +56,26 @@ impl Policy {
             _ => Order::Use,
         };
         Some(Self { order, is_volatile: keys == "volatile" })
+    }
+
+    /// Which part of a partition's bytes was used or may not go, up to 1, as far as its largest segment tells.
+    #[must_use]
+    pub fn kept_part(self, keyspace: &Keyspace) -> f64 {
+        let Some(segment) = keyspace.table.largest_segment() else { return 0.0 };
+        let is_kept = |entry: &EntryRef<'_>| {
+            self.order == Order::Use && entry.heat().uses() > 0 || !self.lets_go(entry.key(), *entry)
+        };
+        let kept: usize = segment.iter().filter(is_kept).map(EntryRef::heap_bytes).sum();
+        kept as f64 / segment.entry_bytes().max(1) as f64
+    }
+
+    /// How many keys of a partition may go.
+    fn count(self, keyspace: &Keyspace) -> usize {
+        if self.is_volatile {
+            keyspace.counts().map(|(_, count)| count.expires).sum()
+        } else {
+            keyspace.len()
+        }
     }
 
     #[inline]

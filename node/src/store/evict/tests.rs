@@ -253,3 +253,40 @@ fn where_all_is_wanted_used_keys_go_too_but_no_more_bytes_than_were_asked_for() 
         assert_eq!(cache.keys, left);
     }
 }
+
+#[test]
+fn keys_without_a_deadline_are_not_looked_at_again_and_again_but_go_once_they_have_one() {
+    let mut cache = Cache::new(1, "volatile-lru");
+    (0..1900).for_each(|number| cache.put(number, 10, None));
+    (2000..2500).for_each(|number| cache.put(number, 10, Some(9000)));
+    let (keyspace, mut effects) = (&mut cache.partitions[0], Effects::new(false));
+    assert!(keyspace.ghost.heap_bytes() <= 256, "nor do they make the ghost larger");
+    let idle = Wish { share: 0.0, ..cache.wish };
+    let looked: Vec<_> = (0..20).map(|_| cache.hand.visit(keyspace, &idle, &mut effects).keys).collect();
+    assert!(looked[10..].iter().all(|&keys| keys <= 100), "{looked:?}");
+    for key in (0..1900_u64).step_by(2).map(u64::to_le_bytes) {
+        keyspace.set_deadline(keyspace.place(&key), Some(9000));
+    }
+    keyspace.check();
+    cache.shrink_to(950);
+    assert_eq!(cache.held((1..1900).step_by(2)), 950);
+}
+
+#[test]
+fn a_copy_is_told_three_times_of_a_key_that_is_always_used_and_never_of_others() {
+    let [mut cache, mut copy] = [1, 1].map(|partitions| Cache::new(partitions, "allkeys-lru"));
+    assert_eq!([cache.ask(0..50), copy.ask(0..50)], [0, 0]);
+    let (idle, copy, mut told) = (Wish { share: 0.0, ..cache.wish }, &mut copy.partitions[0], Vec::new());
+    for _ in 0..20 {
+        cache.ask(0..1);
+        cache.hand.visit(&mut cache.partitions[0], &idle, &mut Effects::new(true));
+        if !cache.hand.report.is_empty() {
+            copy.adopt_uses(cache.hand.report.copied());
+            let uses = |number: u64| copy.peek(&number.to_le_bytes(), 0).expect("it is there").frequency();
+            told.push((uses(0), (1..50).map(uses).sum::<u8>()));
+        }
+    }
+    assert_eq!(told, [(1, 0), (3, 0), (7, 0)]);
+    copy.adopt_uses(&[u8::MAX; 100]);
+    copy.check();
+}

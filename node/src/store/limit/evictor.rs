@@ -214,6 +214,7 @@ impl Evictor {
         let before = keyspace.memory_bytes();
         let visit = self.hand.visit(keyspace, wish, effects);
         let freed = before.saturating_sub(keyspace.memory_bytes());
+        primary.report_uses(id, &self.hand.report);
         if visit.evicted == 0 {
             return Ok((visit, freed as u64));
         }

@@ -26,6 +26,8 @@ use crate::store::evict::Policy;
 /// A write makes so many times the room that it takes at most; usually while far too much is used, or where the node has
 /// no copies of other primaries.
 const PAYS: f64 = 2.0;
+/// Above this price a node has given less than the others: its partitions are some 5 % larger than usual.
+const BEHIND_PRICE: f64 = 1.2;
 /// So long everything is taken to be as the last look at it has found it, as a multiple of the time that such a look took:
 /// the larger part of a processor's time is for other work.
 const TRUST: u32 = 4;
@@ -204,7 +206,10 @@ impl Here {
             }
         };
         if search.own < 1.0 && !excess.is_pressing() && !node.limit.is_awaited() {
-            // Writes pay for themselves, here and at the others.
+            // Writes pay for themselves, here and at the others. But those give without writes too.
+            if node.limit.shares.load().price(node.id()) > BEHIND_PRICE {
+                work.evictor.pay(node, policy, excess.asked_at_once());
+            }
             work.spent = work.spent.filter(|spent| search.freed <= spent.left);
             self.end(node, &mut work);
             return Pace::Done;

@@ -5,6 +5,7 @@
 //!
 //! Each primary evicts for itself, and knows nothing of how old the keys of the others are. If all gave the same, the one
 //! that is a little quicker would in the end have no key here. So whose partitions are smaller than the others gives less.
+//! One partition may be large for another reason: a hash tag or a collection that is in use, or has to stay. That counts less.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,12 @@ use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 
 use crate::node::Node;
+
+/// A partition is outsized with this part of a node's data, and so many times the usual size.
+const OUTSIZED_PART: usize = 64;
+const OUTSIZED_TIMES: usize = 8;
+/// What is kept of such a one counts by this much. By nothing, one that grows would push out all keys of other primaries.
+const KEPT_WEIGHT: f64 = 0.25;
 
 /// What a node held at one moment. Where nothing is known, all give the same.
 #[derive(Default)]
@@ -26,6 +33,8 @@ pub(super) struct Shares {
 struct Tally {
     partitions: usize,
     bytes: usize,
+    /// The same, as they count for prices.
+    weight: f64,
 }
 
 impl Shares {
@@ -36,19 +45,24 @@ impl Shares {
         if rows().all(|(_, row)| row.primary == Some(me)) {
             return shares;
         }
+        let (data, policy) = (node.store().counted_bytes() as usize, node.policy());
+        let outsized = (data / OUTSIZED_PART).max(OUTSIZED_TIMES * data / rows().count());
         for (id, row) in rows() {
             // Of what a slow command holds, as of others, little depends.
             if let (Some(primary), Some(held)) = (row.primary, node.store().try_lock(id as PartitionId)) {
-                shares.add(primary, held.keyspace.memory_bytes());
+                let bytes = held.keyspace.memory_bytes();
+                let kept = policy.filter(|_| bytes > outsized).map_or(0.0, |it| it.kept_part(&held.keyspace));
+                shares.add(primary, bytes, kept);
             }
         }
         shares
     }
 
-    fn add(&mut self, primary: NodeId, bytes: usize) {
+    fn add(&mut self, primary: NodeId, bytes: usize, kept_part: f64) {
         for tally in [self.by_primary.entry(primary).or_default(), &mut self.all] {
             tally.partitions += 1;
             tally.bytes += bytes;
+            tally.weight += bytes as f64 * (1.0 - kept_part * (1.0 - KEPT_WEIGHT));
         }
     }
 
@@ -61,7 +75,7 @@ impl Shares {
     /// How many times the usual this primary gives: 1 if its partitions are as large as all are on average.
     pub(super) fn price(&self, primary: NodeId) -> f64 {
         let Some(tally) = self.by_primary.get(&primary).filter(|_| self.all.bytes > 0) else { return 1.0 };
-        let size = self.part(primary) * self.all.partitions as f64 / tally.partitions as f64;
+        let size = tally.weight / self.all.weight * self.all.partitions as f64 / tally.partitions as f64;
         // Steep, since one primary may hear of a shortage ten times as often as another.
         size.powi(4).max(if self.is_stuck { 1.0 } else { 0.0 })
     }
@@ -76,12 +90,20 @@ mod tests {
         let ([small, usual, large, unknown], mut shares) = ([1, 2, 3, 4].map(NodeId), Shares::default());
         assert_eq!((shares.part(small), shares.price(small)), (1.0, 1.0));
         for (primary, bytes) in [(small, 50), (usual, 100), (usual, 100), (large, 150)] {
-            shares.add(primary, bytes);
+            shares.add(primary, bytes, 0.0);
         }
         assert_eq!([small, usual, unknown].map(|it| shares.part(it)), [0.125, 0.5, 0.0]);
         assert_eq!([usual, unknown].map(|it| shares.price(it)), [1.0, 1.0]);
         assert!(shares.price(small) < 0.1 && shares.price(large) > 2.0);
         shares.is_stuck = true;
         assert_eq!(shares.price(small), 1.0);
+    }
+
+    #[test]
+    fn what_is_kept_raises_a_price_less() {
+        let ([hot, cold], mut shares) = ([1, 2].map(NodeId), Shares::default());
+        shares.add(hot, 400, 1.0);
+        shares.add(cold, 100, 0.0);
+        assert_eq!([shares.price(hot), shares.price(cold), shares.part(hot)], [1.0, 1.0, 0.8]);
     }
 }

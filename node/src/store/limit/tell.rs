@@ -5,6 +5,7 @@
 
 use korum_protocol::id::NodeId;
 
+use super::Excess;
 use super::overhead::of_buffers;
 use crate::node::Node;
 use crate::replication::answer::{Degree, Shortage};
@@ -21,13 +22,21 @@ const ASKED_PART: u64 = 256;
 /// Or this part of what is too much, if that is more, as when the limit was lowered.
 const ASKED_EXCESS_PART: u64 = 16;
 
+impl Excess {
+    /// What a primary gives of it in one step, bytes.
+    pub(super) fn asked_at_once(self) -> u64 {
+        self.bytes.min(self.limit / ASKED_PART).max(self.bytes / ASKED_EXCESS_PART)
+    }
+}
+
 impl Node {
     /// What a primary is told of this node, which has copies of its partitions.
     #[must_use]
     pub fn shortage(&self, primary: NodeId) -> Option<Shortage> {
         let excess = self.excess(self.limit.here.expected())?;
-        let usual = excess.bytes.min(excess.limit / ASKED_PART).max(excess.bytes / ASKED_EXCESS_PART);
-        let bytes = ((usual as f64 * self.limit.shares.load().price(primary).min(1.0)) as u64).max(1);
+        let bytes = ((excess.asked_at_once() as f64 * self.limit.shares.load().price(primary).min(1.0))
+            as u64)
+            .max(1);
         // Where no key may go, nothing makes up for a loss that counts only some seconds later.
         let unlearned = if self.policy().is_none() {
             self.limit.overhead.unlearned(self.store().counted_bytes())
