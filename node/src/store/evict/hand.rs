@@ -76,7 +76,7 @@ pub struct Hand {
     candidates: Vec<Candidate>,
     /// Keys that do not go in the next visits.
     pub spared: Vec<Bytes>,
-    /// What the last visit has to tell copies of the [uses](super::uses) of keys, if its effects are recorded.
+    /// What the last visit has to tell copies of the uses of keys (`uses`), if its effects are recorded.
     pub report: Rope,
     random: Random,
 }
