@@ -49,6 +49,20 @@ fn a_rolling_restart_copies_only_what_was_written_meanwhile() {
 }
 
 #[test]
+fn a_node_that_starts_with_more_than_its_limit_evicts_though_nobody_writes() {
+    const KEYS: usize = 40_000;
+    let _alone = alone();
+    let flags = ["--partitions", "64", "--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"];
+    let mut cluster = Cluster::start_with(1, &flags);
+    assert!(cluster.client(0).call("CONFIG SET maxmemory 0").expect("CONFIG SET").is_ok());
+    load_keys(&cluster, KEYS);
+    assert!(cluster.terminate(0));
+    cluster.launch_again(0, false);
+    cluster.wait_ready(PATIENCE);
+    wait::so("most keys are evicted", || cluster.client(0).figure("evicted_keys") > KEYS as u64 / 2);
+}
+
+#[test]
 fn a_damaged_file_is_told_of_and_left_alone() {
     let _alone = alone();
     let mut cluster = Cluster::start(2);

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
 
+use korum_protocol::id::Epoch;
 use tokio::sync::Notify;
 
 use super::evictor::Evictor;
@@ -62,6 +63,8 @@ struct Work {
 #[derive(Clone, Copy)]
 struct Search {
     since: Tick,
+    /// Of the map in force then.
+    epoch: Epoch,
     /// When what is too much last became clearly less, and its bytes then: others are waited for from then on.
     progressed: Tick,
     excess: u64,
@@ -82,6 +85,8 @@ struct Spent {
     left: u64,
     /// Until then that is taken to be so.
     until: Tick,
+    /// Of the map under which it was found. A later one may make this node the primary of more keys.
+    epoch: Epoch,
 }
 
 impl Here {
@@ -185,17 +190,21 @@ impl Here {
             }
             return Pace::Done;
         };
-        let is_known = |spent: Spent| spent.policy == policy && is_too_little(spent.left, excess.bytes);
+        let (now, epoch) = (node.clock().now(), node.view().map.epoch);
+        let is_known = |spent: Spent| {
+            let holds = spent.epoch == epoch || now < spent.until;
+            holds && spent.policy == policy && is_too_little(spent.left, excess.bytes)
+        };
         if awaited == 0 && work.spent.is_some_and(is_known) {
             return Pace::Done;
         }
-        let now = node.clock().now();
         let mut search = match work.search {
             Some(search) if search.policy == policy => search,
             _ => {
                 work.evictor.begin();
                 Search {
                     since: now,
+                    epoch,
                     progressed: now,
                     excess: excess.bytes,
                     policy,
@@ -238,7 +247,8 @@ impl Here {
                 return if may_wait || freed == 0 { Pace::Wait } else { Pace::Go };
             }
             let trust = (now.since(search.since) / outlook.rounds * TRUST).clamp(TRUST_MIN, TRUST_MAX);
-            work.spent = Some(Spent { policy, left: outlook.may_go, until: now + trust });
+            work.spent =
+                Some(Spent { policy, left: outlook.may_go, until: now + trust, epoch: search.epoch });
             self.expected.store(0, Relaxed);
             self.end(node, &mut work);
             return Pace::Done;
