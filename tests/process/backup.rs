@@ -116,6 +116,29 @@ fn a_backup_restores_into_a_cluster_of_another_size() {
 }
 
 #[test]
+fn long_values_of_one_partition_are_exported_a_few_at_a_time() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let backup = directory.path().join("long");
+    let cluster = Cluster::start_with(2, &["--partitions", "64"]);
+    let mut connection = cluster.client(0);
+    let entries = || (0..40).map(|number| (format!("{{long}}:{number}"), vec![number; 300_000]));
+    for (name, value) in entries() {
+        assert!(connection.call_bytes(&[b"SET", name.as_bytes(), &value]).expect("SET").is_ok());
+    }
+    // At the primary, and through the other node.
+    for mut node in [cluster.client(0), cluster.client(1)] {
+        let pieces = (0..64).map(|id| node.call(&format!("KORUM EXPORT {id} 0")).expect("EXPORT"));
+        assert_eq!(pieces.map(|piece| piece.items()[3].items().len() / 5).max(), Some(4), "four fill a MiB");
+    }
+    assert_done(&korum(&cluster, &["backup"], &backup));
+    assert!(connection.call("FLUSHALL").expect("FLUSHALL").is_ok());
+    assert_done(&korum(&cluster, &["restore"], &backup));
+    for (name, value) in entries() {
+        assert!(connection.call(&format!("GET {name}")).expect("GET") == Reply::Bulk(value), "{name}");
+    }
+}
+
+#[test]
 fn a_partition_that_is_written_meanwhile_is_as_of_one_moment() {
     let directory = tempfile::tempdir().expect("a directory");
     let backup = directory.path().join("busy");

@@ -19,7 +19,7 @@ use crate::store::{Databases, EntryRef, HashPosition, reserved};
 
 /// Bytes of values after which a piece ends: a few milliseconds under the lock. Most partitions are one piece.
 const PIECE_BYTES: usize = 1 << 20;
-/// Entries that are looked at between two looks at the size.
+/// Entries that are put in order together.
 const KEYS_AT_ONCE: usize = 256;
 /// Places that may have changed since: beyond that everything is read anew.
 const CHANGED_MAX: usize = 1 << 16;
@@ -53,8 +53,15 @@ pub fn export(call: &mut Call<'_>, history: &mut History) {
 fn piece(call: &mut Call<'_>, position: Position, from: HashPosition) {
     let (mut entries, mut bytes, mut next) = (Vec::new(), 0, Some(from));
     while let Some(at) = next.filter(|_| bytes < PIECE_BYTES) {
-        let scanned = call.keyspace.scan(at, KEYS_AT_ONCE);
-        bytes += scanned.entries.iter().map(|entry| entry.key().len() + entry.heap_bytes()).sum::<usize>();
+        let mut scanned = call.keyspace.scan(at, KEYS_AT_ONCE);
+        let fills = |entry: &EntryRef<'_>| {
+            bytes += entry.key().len() + entry.value().state_bytes();
+            bytes >= PIECE_BYTES
+        };
+        if let Some(last) = scanned.entries.iter().position(fills) {
+            // Not cut off: entries of one place stay together.
+            scanned = call.keyspace.scan(at, last + 1);
+        }
         entries.extend(scanned.entries);
         next = scanned.next;
     }
@@ -104,5 +111,5 @@ fn tell(reply: &mut ReplyWriter<'_>, databases: &Databases, place: HashPosition,
     reply.integer(databases.database(room).into());
     reply.bulk(name);
     reply.integer(entry.deadline_ms().unwrap_or(0).cast_signed());
-    reply.bulk(&rdb::dump(entry.value()));
+    reply.bulk_held(&rdb::dump(entry.value()).into());
 }
