@@ -223,6 +223,24 @@ class Import(unittest.TestCase):
             self.assertIn("the source ends in the middle, at byte", told["stopped"]["why"])
             self.assertGreater(told["cluster"]["written"], 0)
 
+    def test_a_large_key_that_is_evicted_half_way_is_refused_and_leaves_nothing(self):
+        directory = tempfile.mkdtemp(prefix="korum-test-")
+        self.addCleanup(shutil.rmtree, directory, ignore_errors=True)
+        tight = Cluster(directory)
+        tight.binary = self.cluster.binary
+        self.addCleanup(tight.stop)
+        tight.start(1, ["--maxmemory", "128mb", "--maxmemory-policy", "allkeys-lru"])
+        tight.wait_ready(60, expected=1)
+        self.port = tight.nodes[0].port
+        with redis() as (source, saved), Connection(source, timeout=60) as theirs:
+            value_of_field = random.Random(4).randbytes(50_000)  # not to be compressed: what is short in the file goes whole
+            for number in range(3000):
+                theirs.call("HSET", "large", number, value_of_field)
+            theirs.call("SAVE")
+            told = self.run_import(os.path.join(saved, "dump.rdb"), code=1)["cluster"]
+        self.assertEqual((told["written"], told["refused"]), (0, 1), told)
+        self.assertEqual(tight.nodes[0].call("EXISTS", "large"), 0)
+
     @unittest.skipUnless(shutil.which("openssl"), "openssl is not installed")
     def test_a_server_that_speaks_tls(self):
         directory = tempfile.mkdtemp(prefix="korum-tls-")

@@ -28,6 +28,8 @@ pub struct Piece {
     pub commands: Vec<Args>,
     /// How many items a list has before them.
     pub length_before: u64,
+    /// When the last of its items ends, Unix ms; `u64::MAX` if one never does.
+    pub until_ms: u64,
     bytes: usize,
 }
 
@@ -106,7 +108,7 @@ fn push(made: &mut Vec<Piece>, length: u64, command: Args) {
             piece.bytes += bytes;
             piece.commands.push(command);
         }
-        _ => made.push(Piece { commands: vec![command], length_before: length, bytes }),
+        _ => made.push(Piece { commands: vec![command], length_before: length, until_ms: u64::MAX, bytes }),
     }
 }
 
@@ -127,9 +129,16 @@ fn add(made: &mut Vec<Piece>, key: &Bytes, kind: Kind, length: u64, item: Item<'
             Kind::SortedSet => "ZADD",
             _ => "HSET",
         };
-        made.push(Piece { commands: vec![Args::new().with((name, key))], length_before: length, bytes: 0 });
+        made.push(Piece {
+            commands: vec![Args::new().with((name, key))],
+            length_before: length,
+            until_ms: 0,
+            bytes: 0,
+        });
     }
     let Some(piece) = made.last_mut() else { return };
+    let deadline_ms = if let Item::Field { deadline_ms, .. } = item { deadline_ms } else { None };
+    piece.until_ms = piece.until_ms.max(deadline_ms.unwrap_or(u64::MAX));
     let mut put = |parts: &[&[u8]]| {
         for part in parts {
             piece.commands[0].push(part);
@@ -139,7 +148,7 @@ fn add(made: &mut Vec<Piece>, key: &Bytes, kind: Kind, length: u64, item: Item<'
     match item {
         Item::Member(member) => put(&[member]),
         Item::Scored { member, score } => put(&[score.to_string().as_bytes(), member]),
-        Item::Field { field, value, deadline_ms } => {
+        Item::Field { field, value, .. } => {
             put(&[field, value]);
             if let Some(deadline) = deadline_ms {
                 let ends = Args::new().with(("HPEXPIREAT", key, deadline)).with(("FIELDS", 1u64, field));

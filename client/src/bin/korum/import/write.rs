@@ -1,21 +1,19 @@
 //! Keys into the cluster.
 //!
 //! For: many writes under way and little memory: batches that travel together, repeated until their outcome is known,
-//! which does no harm, since every write is whole. And large values, piece by piece.
-//! Not here: what is written (`load`, `follow`), the commands of large values (`pieces`).
+//! which does no harm, since every write is whole.
+//! Not here: what is written (`load`, `follow`), large values (`large`).
+
+mod large;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use korum_client::{Args, AttemptError, Client, ClientBuilder, Error, Reply};
-use korum_protocol::rdb::RdbError;
-use korum_protocol::rdb::file::Key;
-use korum_protocol::rdb::form::Kind;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::pieces::Piece;
 use super::{Options, Stopped};
 use crate::args::Access;
 use crate::cluster::{Cluster, address};
@@ -33,13 +31,9 @@ const GIVE_UP: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Reasons that are kept of writes that were refused.
 const REASONS: usize = 5;
-/// A large key ends by itself so long after its last piece, ms: an import that ended early leaves no half of it.
-const UNFINISHED_MS: i64 = 600_000;
 /// Why nothing can be written to a database that the cluster has not.
 const NO_DATABASE: &str = "the cluster has no database of this number: choose another with --into-db (CONFIG GET databases \
                            tells how many it has)";
-/// What `PTTL` answers for a key that does not exist.
-const NOT_THERE: i64 = -2;
 
 /// For how long a key lives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -163,6 +157,8 @@ pub struct Writer {
     /// Where the batches that are under way begin in the source.
     begun: BTreeSet<u64>,
     stopped: Option<Stopped>,
+    /// When the last item ends that was written of the present large value, Unix ms; 0 before its first piece.
+    large_until_ms: u64,
     /// What became of all that came back.
     pub outcome: Outcome,
 }
@@ -190,6 +186,7 @@ impl Writer {
             flying_bytes: 0,
             begun: BTreeSet::new(),
             stopped: None,
+            large_until_ms: 0,
             outcome: Outcome::default(),
         };
         // A cluster that is not there is no import that ended early; nor is one without this database.
@@ -330,74 +327,6 @@ impl Writer {
     pub fn refuse(&mut self, key: &[u8], why: String) {
         self.outcome.refuse(key, why);
     }
-
-    /// Makes room for a large value. False if the key is there and is to stay.
-    ///
-    /// # Errors
-    /// When the cluster takes nothing any more.
-    pub async fn begin_large(&mut self, key: &Key) -> Result<bool, Stopped> {
-        let (keeps, number) = (self.keeps, self.number(key.database)?);
-        let (client, _) = self.open(number).await?;
-        let command = if keeps { "PTTL" } else { "DEL" };
-        let answer = repeat(client, &Args::new().with((command, &key.name))).await?.map_err(Stopped)?;
-        if !keeps {
-            return Ok(true);
-        }
-        match answer.as_integer() {
-            Some(NOT_THERE) => return Ok(true),
-            // To keep the half of a value would lose it: it ends soon.
-            Some(0..=UNFINISHED_MS) => self.outcome.refuse(
-                &key.name,
-                "the cluster has one that ends within ten minutes, perhaps the half that an import left: delete \
-                 it, or import again later or without --keep"
-                    .to_owned(),
-            ),
-            _ => self.outcome.kept += 1,
-        }
-        Ok(false)
-    }
-
-    /// Writes pieces of a large value. False if the cluster refuses the key, or the pieces are damaged.
-    ///
-    /// # Errors
-    /// When the cluster takes nothing any more.
-    pub async fn large(&mut self, key: &Key, made: Result<Vec<Piece>, RdbError>) -> Result<bool, Stopped> {
-        let number = self.number(key.database)?;
-        let (client, _) = self.open(number).await?;
-        let why = match made {
-            Ok(pieces) => {
-                let mut refused = None;
-                for piece in pieces {
-                    if let Err(why) = add_piece(client, key, &piece).await? {
-                        refused = Some(why);
-                        break;
-                    }
-                }
-                refused
-            }
-            Err(error) => Some(error.to_string()),
-        };
-        let Some(why) = why else { return Ok(true) };
-        repeat(client, &Args::new().with(("DEL", &key.name))).await?.map_err(Stopped)?;
-        self.outcome.refuse(&key.name, why);
-        Ok(false)
-    }
-
-    /// All pieces of a large value are there.
-    ///
-    /// # Errors
-    /// When the cluster takes nothing any more.
-    pub async fn end_large(&mut self, key: &Key) -> Result<(), Stopped> {
-        let number = self.number(key.database)?;
-        let (client, _) = self.open(number).await?;
-        let command = match key.deadline_ms {
-            Some(deadline) => Args::new().with(("PEXPIREAT", &key.name, deadline)),
-            None => Args::new().with(("PERSIST", &key.name)),
-        };
-        repeat(client, &command).await?.map_err(Stopped)?;
-        self.outcome.written += 1;
-        Ok(())
-    }
 }
 
 /// What an answer means for an import.
@@ -477,48 +406,6 @@ async fn repeat(client: &Client, command: &Args) -> Result<Result<Reply, String>
             Verdict::Stop(why) => return Err(Stopped(why)),
             Verdict::Again(why) if begin.elapsed() > GIVE_UP => return Err(Stopped(why)),
             Verdict::Again(_) => sleep(PAUSE).await,
-        }
-    }
-}
-
-/// Adds a piece to a large value, once; the inner error is a refusal.
-///
-/// All of it or nothing: if a part were executed and another part not, a repetition could not tell which.
-async fn add_piece(client: &Client, key: &Key, piece: &Piece) -> Result<Result<(), String>, Stopped> {
-    let (begin, mut is_repeated) = (Instant::now(), false);
-    let ends = Args::new().with(("PEXPIRE", &key.name, UNFINISHED_MS));
-    loop {
-        let calls: Vec<_> =
-            piece.commands.iter().chain([&ends]).map(|command| client.command(command)).collect();
-        let answer = if piece.is_unit() {
-            client.transaction(calls).await
-        } else {
-            client.pipeline(calls).await.into_iter().collect()
-        };
-        let why = match judge(answer.map(Reply::Array)) {
-            Verdict::Done(_) => return Ok(Ok(())),
-            Verdict::Stop(why) => return Err(Stopped(why)),
-            Verdict::Again(why) => why,
-            // The first time it came in, and the answer was lost.
-            Verdict::Refused(why)
-                if is_repeated && (why.contains("equal or smaller") || why.starts_with("BUSYGROUP")) =>
-            {
-                return Ok(Ok(()));
-            }
-            Verdict::Refused(why) => return Ok(Err(why)),
-        };
-        if begin.elapsed() > GIVE_UP {
-            return Err(Stopped(why));
-        }
-        sleep(PAUSE).await;
-        is_repeated = true;
-        // Items of a list would be there twice: its length tells whether they are there.
-        if key.form.kind() == Kind::List {
-            let length = repeat(client, &Args::new().with(("LLEN", &key.name))).await?.map_err(Stopped)?;
-            if length.as_integer().and_then(|length| u64::try_from(length).ok()) != Some(piece.length_before)
-            {
-                return Ok(Ok(()));
-            }
         }
     }
 }
