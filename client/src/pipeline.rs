@@ -65,7 +65,8 @@ impl<R, E> Batch<R, E> {
         for (position, outcome) in &outcomes {
             let ran = match outcome {
                 Outcome::Done(_) => true,
-                Outcome::Failed(failure, _) => failure.may_have_run(),
+                // A read that was not answered has left no trace.
+                Outcome::Failed(failure, _) => failure.may_have_run() && !self.entries[*position].repeatable,
             };
             if let (true, Route::Slot(slot)) = (ran, self.entries[*position].route) {
                 let last = self.executed.entry(slot).or_insert(*position);
@@ -153,6 +154,19 @@ mod tests {
         assert_eq!(next, Decision::GiveUp);
         assert!(batch.is_settled());
         assert_eq!(batch.into_results()[0], Some(Err((Failure::Busy, "busy"))));
+    }
+
+    #[test]
+    fn reads_are_repeated_unless_a_later_command_of_their_slot_has_left_a_trace() {
+        let (read, lost) = (Entry { repeatable: true, ..write(1) }, || Outcome::Failed(Failure::Unknown, ()));
+        let repeated_before = |later, outcome| {
+            let mut batch = Batch::new(vec![read, later]);
+            batch.absorb(vec![(0, lost()), (1, outcome)]);
+            batch.open().count()
+        };
+        assert_eq!(repeated_before(read, lost()), 2);
+        assert_eq!(repeated_before(read, Outcome::Done(())), 0);
+        assert_eq!(repeated_before(write(1), lost()), 0);
     }
 
     proptest! {
