@@ -62,6 +62,8 @@ const DEADLINE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 pub struct ClientBuilder {
     settings: Settings,
     links: LinkSettings,
+    /// Each client gets a cache of its own: a clone of this builder may choose another database or user.
+    near: Option<NearCache>,
     connect_deadline_total: Duration,
 }
 
@@ -95,6 +97,7 @@ impl ClientBuilder {
                 credentials: None,
                 name: None,
             },
+            near: None,
             connect_deadline_total: REQUEST_DEADLINE,
         }
     }
@@ -162,7 +165,7 @@ impl ClientBuilder {
     /// told by the nodes; if they cannot, a value is returned for at most [`NearCache::staleness`].
     #[must_use]
     pub fn near_cache(mut self, settings: NearCache) -> Self {
-        self.links.near = Some(Arc::new(Near::new(settings)));
+        self.near = Some(settings);
         self
     }
 
@@ -213,6 +216,7 @@ impl ClientBuilder {
                 "connect needs the address of at least one node, as host:port".into(),
             ));
         }
+        self.links.near = self.near.map(|settings| Arc::new(Near::new(settings)));
         for seed in &mut self.settings.seeds {
             let Seed { address, credentials, wants_tls, database } = Seed::parse(seed)?;
             if wants_tls && !self.links.dialer.is_tls() {

@@ -183,7 +183,8 @@ impl Near {
         }
     }
 
-    fn forget(&self, key: &[u8]) {
+    /// What is kept of a key is outdated, and so is the answer to a read that is under way.
+    pub(crate) fn forget(&self, key: &[u8]) {
         self.counter(key).fetch_add(1, Ordering::SeqCst);
     }
 

@@ -68,6 +68,8 @@ impl Client {
     /// `change` runs again, until the client's request deadline.
     ///
     /// The keys, and those of the calls, have to be in one slot. An error that `change` returns ends it.
+    /// `change` has to read the watched keys from their primary, and through this client or a clone of it: a replica, or
+    /// another client's near cache, may answer with what is older than the watch.
     ///
     /// ```no_run
     /// # async fn example(client: korum_client::Client) -> Result<(), korum_client::Error> {
@@ -90,7 +92,8 @@ impl Client {
         F: Future<Output = Result<B, E>>,
         C: FnMut() -> F,
     {
-        let watch = watch_request(Args::new().with("WATCH").with(keys))?;
+        let keys = Args::new().with(keys);
+        let watch = watch_request(Args::new().with("WATCH").with(&keys))?;
         let core = self.core();
         let began = Instant::now();
         let deadline = began + core.settings.request_deadline;
@@ -103,7 +106,10 @@ impl Client {
                 Some(mut own) => match judge(only(own.exchange(&watch, deadline).await)) {
                     Err(failed) => failed,
                     Ok(_) => {
-                        // What is read from now on, on whatever connection, is not older than the watch.
+                        // What the primary answers from now on is not older than the watch; what is kept here may be.
+                        if let Some(near) = &core.near {
+                            keys.iter().for_each(|key| near.forget(key));
+                        }
                         let Some(unit) = unit(change().await?.orders())? else {
                             return Ok(values::<B>(Vec::new())?);
                         };

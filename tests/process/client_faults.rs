@@ -295,3 +295,41 @@ fn the_near_cache_returns_nothing_older_than_it_says_also_when_the_primary_is_pa
     println!("{} reads, {} of them from memory", reads.load(Ordering::Relaxed), statistics.near_hits);
     assert!(statistics.near_hits > statistics.near_misses, "{statistics:?}");
 }
+
+#[test]
+fn a_watch_loses_no_update_to_the_near_cache() {
+    const UPDATES: u64 = 150;
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let builder = ClientBuilder::new([format!("127.0.0.1:{}", cluster.nodes[0].client)]);
+    let builder = builder.request_deadline(PATIENCE).near_cache(NearCache::new(1 << 20));
+    let update = || {
+        let client = blocking::Client::with(builder.clone()).expect("a node answers");
+        let add_one = || async {
+            let count: u64 = client.get("count").await?.unwrap_or(0);
+            Ok::<_, korum_client::Error>((client.set("count", count + 1),))
+        };
+        for _ in 0..UPDATES {
+            client.run(async { client.get::<u64>("count").await }).expect("it is kept");
+            client.run(client.watch("count", add_one)).expect("an update");
+        }
+        assert_eq!(client.statistics().near_hits, 0, "a watched key was read from memory");
+    };
+    std::thread::scope(|scope| (0..3).for_each(|_| drop(scope.spawn(update))));
+    let client = connect(&cluster, 0);
+    assert_eq!(client.run(async { client.get::<u64>("count").await }).expect("GET"), Some(3 * UPDATES));
+}
+
+#[test]
+fn clients_of_one_builder_do_not_share_their_near_cache() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    assert!(cluster.client(0).call("SET key 7").expect("SET").is_ok());
+    let builder = ClientBuilder::new([format!("127.0.0.1:{}", cluster.nodes[0].client)]);
+    let builder = builder.near_cache(NearCache::new(1 << 20));
+    let [first, second] = [0, 1]
+        .map(|number| blocking::Client::with(builder.clone().database(number)).expect("a node answers"));
+    let read = |client: &blocking::Client| client.run(async { client.get::<u64>("key").await }).expect("GET");
+    wait::so("the value is kept", || read(&first) == Some(7) && first.statistics().near_hits > 0);
+    assert_eq!(read(&second), None, "that is the value of another database");
+}
