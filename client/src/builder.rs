@@ -94,6 +94,7 @@ impl ClientBuilder {
                 reads_copies: false,
                 near: None,
                 database: 0,
+                client_ports_only: false,
                 credentials: None,
                 name: None,
             },
@@ -109,7 +110,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Longest wait for one node by a request that only reads and so may be repeated (default 1 s).
+    /// Longest wait for one node by a request that only reads and so may be repeated (default 1 s). It begins anew
+    /// whenever bytes come on its connection.
     #[must_use]
     pub fn attempt_deadline(mut self, deadline: Duration) -> Self {
         self.settings.attempt_deadline = deadline.min(DEADLINE_MAX);
@@ -183,6 +185,13 @@ impl ClientBuilder {
     #[must_use]
     pub fn database(mut self, number: u8) -> Self {
         self.links.database = number;
+        self
+    }
+
+    /// Reaches database 0 through client ports alone too, as [others](Self::database): where no cluster port is open.
+    #[must_use]
+    pub fn client_ports_only(mut self) -> Self {
+        self.links.client_ports_only = true;
         self
     }
 

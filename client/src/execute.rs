@@ -13,7 +13,7 @@ use korum_protocol::id::Epoch;
 use korum_protocol::resp::decode::Reply;
 use tokio::time::{Instant, sleep};
 
-use crate::connection::{Exchange, Link, Replies};
+use crate::connection::{Exchange, Link, Patience, Replies};
 use crate::copies::ReadFrom;
 use crate::error::{AttemptError, Error, ServerError};
 use crate::links::{Core, Snapshot};
@@ -74,8 +74,8 @@ impl Core {
                 None => not_served(),
                 Some(link) => {
                     let _busy = (request.reads != ReadFrom::Primary).then(|| link.busy());
-                    let deadline = attempts.attempt_deadline(request.repeatable);
-                    match judge(only(link.exchange(request.bytes.clone(), request.count, deadline).await)) {
+                    let patience = attempts.patience(request.repeatable);
+                    match judge(only(link.exchange(request.bytes.clone(), request.count, patience).await)) {
                         Ok(reply) => return Ok(reply),
                         Err(failed) => failed,
                     }
@@ -168,11 +168,10 @@ impl<'a> Attempts<'a> {
 
     /// What may be repeated does not wait for one node until the end; what may not, does:
     /// giving up early would only turn a late answer into an unknown outcome.
-    fn attempt_deadline(&self, repeatable: bool) -> Instant {
-        if repeatable {
-            self.deadline.min(Instant::now() + self.core.settings.attempt_deadline)
-        } else {
-            self.deadline
+    fn patience(&self, repeatable: bool) -> Patience {
+        Patience {
+            deadline: self.deadline,
+            silence: repeatable.then_some(self.core.settings.attempt_deadline),
         }
     }
 
@@ -197,7 +196,7 @@ impl<'a> Attempts<'a> {
         };
         let repeatable = target.positions.iter().all(|&position| requests[position].repeatable);
         let bytes = concat(target.positions.iter().map(|&position| &requests[position].bytes));
-        link.exchange(bytes, target.positions.len(), self.attempt_deadline(repeatable)).await
+        link.exchange(bytes, target.positions.len(), self.patience(repeatable)).await
     }
 
     /// Does what was decided; false when there is to be no other attempt.

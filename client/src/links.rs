@@ -54,7 +54,7 @@ impl Snapshot {
                     return None;
                 }
                 // Cluster ports have database 0 only.
-                let is_whole = door == Door::Whole || settings.database != 0;
+                let is_whole = door == Door::Whole || settings.database != 0 || settings.client_ports_only;
                 let address = if is_whole { &member.whole } else { &member.direct }.as_deref()?;
                 let kept = kept.filter(|link| **link.address() == *address);
                 Some(kept.unwrap_or_else(|| Link::start(address, settings.clone(), doors.wanted.clone())))

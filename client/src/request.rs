@@ -192,10 +192,12 @@ impl Order {
             Self::One(request) => std::slice::from_mut(request),
             Self::Parts(parts) => &mut parts.requests,
         };
-        for request in
-            requests.iter_mut().filter(|request| request.repeatable && request.route != Route::AnyNode)
-        {
-            request.reads = reads;
+        for request in requests {
+            // Only primaries run scripts.
+            let is_script = matches!(request.name, Name::Known("eval_ro" | "evalsha_ro" | "fcall_ro"));
+            if request.repeatable && request.route != Route::AnyNode && !is_script {
+                request.reads = reads;
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ mod fake;
 
 use std::time::Duration;
 
-use fake::{Cluster, Mood, until};
+use fake::{Cluster, DRIP, Mood, until};
 use korum_client::{Client, ClientBuilder, Epoch, Error};
 use tokio::time::Instant;
 
@@ -251,4 +251,16 @@ async fn a_refused_handshake_is_told_at_once_with_its_reason() {
     assert!(matches!(&error, Error::Handshake(_)), "{error}");
     assert!(error.to_string().contains("NOAUTH"), "{error}");
     assert!(began.elapsed() < Duration::from_secs(1));
+}
+
+#[tokio::test]
+async fn a_read_whose_reply_is_coming_is_not_sent_again() {
+    let cluster = Cluster::start(1).await;
+    let builder = ClientBuilder::new(cluster.seeds()).attempt_deadline(100 * DRIP);
+    let client = builder.request_deadline(2000 * DRIP).connect().await.unwrap();
+    let value = "v".repeat(150);
+    client.set("k", &value).await.unwrap();
+    cluster.nodes[0].set(Mood::Drip);
+    assert_eq!(client.get::<String>("k").await.unwrap(), Some(value));
+    assert_eq!(cluster.nodes[0].count("GET"), 1);
 }

@@ -14,8 +14,8 @@ pub(crate) mod handshake;
 mod in_flight;
 mod task;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,6 +53,8 @@ pub(crate) struct LinkSettings {
     pub(crate) near: Option<Arc<Near>>,
     /// `SELECT`: which database the commands are about. Only client ports have others than 0.
     pub(crate) database: u8,
+    /// No cluster port is used, whatever the database.
+    pub(crate) client_ports_only: bool,
     /// `AUTH` on every connection.
     pub(crate) credentials: Option<(String, String)>,
     /// `CLIENT SETNAME` on every connection.
@@ -73,6 +75,28 @@ pub(crate) struct Exchange {
     pub(crate) replies: Replies,
     /// Holds for all commands without a reply; `None` if there are none.
     pub(crate) failure: Option<AttemptError>,
+}
+
+/// For how long replies are waited for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Patience {
+    /// Until then at most.
+    pub(crate) deadline: Instant,
+    /// And no longer than this without a byte from the node.
+    pub(crate) silence: Option<Duration>,
+}
+
+impl From<Instant> for Patience {
+    fn from(deadline: Instant) -> Self {
+        Self { deadline, silence: None }
+    }
+}
+
+impl Patience {
+    /// When it ends if nothing comes after that `sign` of life.
+    fn end(self, sign: impl FnOnce() -> Instant) -> Instant {
+        self.silence.map_or(self.deadline, |silence| self.deadline.min(sign() + silence))
+    }
 }
 
 /// How far a request has come; decides whether a lost one was surely not executed.
@@ -126,9 +150,15 @@ pub(crate) struct Gauge {
     load: AtomicUsize,
     /// When the newest request was sent that it has answered, on the clock of the near cache; 0: none yet.
     confirmed: AtomicU64,
+    /// When bytes last came.
+    heard: Mutex<Option<Instant>>,
 }
 
 impl Gauge {
+    fn heard(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn confirm(&self, sent: u64) {
         self.confirmed.fetch_max(sent, Ordering::Relaxed);
     }
@@ -154,8 +184,10 @@ impl Link {
     pub(crate) fn start(address: &str, settings: Arc<LinkSettings>, wanted: Arc<Wanted>) -> Self {
         let (queue, jobs) = mpsc::channel(QUEUE_REQUESTS_MAX);
         let address: Arc<str> = address.into();
-        let task = tokio::spawn(task::run(address.clone(), settings, wanted, jobs)).abort_handle();
-        Self { queue, address, task, gauge: Arc::default() }
+        let gauge = Arc::<Gauge>::default();
+        let task =
+            tokio::spawn(task::run(address.clone(), settings, wanted, gauge.clone(), jobs)).abort_handle();
+        Self { queue, address, task, gauge }
     }
 
     /// Where it leads.
@@ -188,12 +220,19 @@ impl Link {
         self.task.abort();
     }
 
-    /// Sends `count` commands and waits for their replies until `deadline`.
+    /// Sends `count` commands and waits for their replies.
     ///
     /// When the future is dropped, a request that is still queued is not sent; one that was sent may be executed,
     /// and its reply is thrown away when it comes.
-    pub(crate) async fn exchange(&self, bytes: Bytes, count: usize, deadline: Instant) -> Exchange {
-        let (reply, answer) = oneshot::channel();
+    pub(crate) async fn exchange(
+        &self,
+        bytes: Bytes,
+        count: usize,
+        patience: impl Into<Patience>,
+    ) -> Exchange {
+        let patience = patience.into();
+        let mut deadline = patience.end(Instant::now);
+        let (reply, mut answer) = oneshot::channel();
         let progress = Arc::new(Progress::default());
         let job = Job { bytes, count, deadline, progress: progress.clone(), reply };
         let job = match self.queue.try_send(job) {
@@ -207,10 +246,15 @@ impl Link {
                 Err(_elapsed) => return self.not_sent("its queue was full until the deadline"),
             }
         }
-        let lost = match timeout_at(deadline, answer).await {
-            Ok(Ok(exchange)) => return exchange,
-            Ok(Err(_dropped)) => "the node was given up: it is down or was replaced",
-            Err(_elapsed) => "the deadline passed",
+        let lost = loop {
+            match timeout_at(deadline, &mut answer).await {
+                Ok(Ok(exchange)) => return exchange,
+                Ok(Err(_dropped)) => break "the node was given up: it is down or was replaced",
+                Err(_elapsed) => match self.gauge.heard().map(|heard| patience.end(|| heard)) {
+                    Some(later) if later > deadline => deadline = later,
+                    _ => break "the deadline passed",
+                },
+            }
         };
         if progress.withdraw() { self.not_sent(lost) } else { self.unknown(lost) }
     }

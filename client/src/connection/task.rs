@@ -21,7 +21,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::handshake::{self, Opened};
 use super::in_flight::InFlight;
-use super::{Exchange, Job, LinkSettings, Replies};
+use super::{Exchange, Gauge, Job, LinkSettings, Replies};
 use crate::error::AttemptError;
 use crate::refresh::Wanted;
 use crate::retry::{backoff, with_jitter};
@@ -29,12 +29,13 @@ use crate::transport::Socket;
 
 /// Requests in flight on one connection; as many again wait in the queue.
 const IN_FLIGHT_MAX: usize = 4_096;
-/// Requests taken from the queue at once.
-const TAKE_MAX: usize = 256;
 /// No more requests are taken while this many bytes wait to be written. One request may go beyond it.
 const OUT_BYTES_MAX: usize = 256 << 10;
 /// Room offered to each read, bytes.
 const READ_BYTES: usize = 16 << 10;
+/// A buffer that has held more bytes is given up when it has not done so for [`BUFFERS_KEPT`].
+const KEPT_BYTES_MAX: usize = 1 << 20;
+const BUFFERS_KEPT: Duration = Duration::from_secs(1);
 /// How often stalls are looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// No byte for this long while requests wait: time to ask for a newer map. A healthy node answers in milliseconds.
@@ -49,6 +50,7 @@ pub(super) async fn run(
     address: Arc<str>,
     settings: Arc<LinkSettings>,
     wanted: Arc<Wanted>,
+    gauge: Arc<Gauge>,
     mut jobs: mpsc::Receiver<Job>,
 ) {
     let mut failures = 0;
@@ -58,7 +60,7 @@ pub(super) async fn run(
             Ok(opened) => {
                 let mut connection = Connection::new(&settings, &wanted, opened);
                 connection.take(job);
-                let end = connection.serve(&mut jobs).await;
+                let end = connection.serve(&mut jobs, &gauge).await;
                 if let Some(near) = &settings.near {
                     // Nobody tells any more what is outdated.
                     near.forget_all();
@@ -176,6 +178,8 @@ struct Connection<'a> {
     /// When the node last showed a sign of life, or was first asked after an idle time.
     last_sign: Instant,
     answered: bool,
+    /// When a buffer last held more than is kept.
+    grown: Option<Instant>,
 }
 
 impl<'a> Connection<'a> {
@@ -190,6 +194,7 @@ impl<'a> Connection<'a> {
             in_flight: InFlight::default(),
             last_sign: Instant::now(),
             answered: false,
+            grown: None,
         }
     }
 
@@ -205,6 +210,31 @@ impl<'a> Connection<'a> {
         self.out.extend_from_slice(&job.bytes);
         self.queued += job.bytes.len() as u64;
         self.in_flight.push(job, start);
+        self.note_growth();
+    }
+
+    /// Takes what waits in the queue, as far as there is room.
+    fn take_waiting(&mut self, jobs: &mut mpsc::Receiver<Job>) {
+        while self.has_room()
+            && let Ok(job) = jobs.try_recv()
+        {
+            self.take(job);
+        }
+    }
+
+    fn note_growth(&mut self) {
+        if self.out.len().max(self.opened.input.len()) > KEPT_BYTES_MAX {
+            self.grown = Some(Instant::now());
+        }
+    }
+
+    /// Leaves buffers that large values have made, and need no more.
+    fn shrink(&mut self) {
+        self.note_growth();
+        if self.grown.take_if(|grown| grown.elapsed() >= BUFFERS_KEPT).is_some() {
+            self.out = BytesMut::from(&self.out[..]);
+            self.opened.input = BytesMut::from(&self.opened.input[..]);
+        }
     }
 
     /// May more be taken from the queue?
@@ -212,10 +242,9 @@ impl<'a> Connection<'a> {
         self.in_flight.len() < IN_FLIGHT_MAX && self.out.len() < OUT_BYTES_MAX
     }
 
-    async fn serve(&mut self, jobs: &mut mpsc::Receiver<Job>) -> End {
+    async fn serve(&mut self, jobs: &mut mpsc::Receiver<Job>, gauge: &Gauge) -> End {
         let mut look = interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut batch = Vec::with_capacity(TAKE_MAX);
         let mut open = true;
         if let Err(end) = self.read_replies() {
             return end;
@@ -235,6 +264,8 @@ impl<'a> Connection<'a> {
                     Ok(Moved::In(0)) => return End::Closed,
                     Ok(Moved::In(_)) => {
                         self.last_sign = Instant::now();
+                        *gauge.heard() = Some(self.last_sign);
+                        self.note_growth();
                         if let Err(end) = self.read_replies() {
                             return end;
                         }
@@ -242,19 +273,19 @@ impl<'a> Connection<'a> {
                     Ok(Moved::Out(count)) => self.written += count as u64,
                     Err(error) => return End::Socket(error),
                 },
-                taken = jobs.recv_many(&mut batch, TAKE_MAX), if room => {
-                    open = taken > 0;
-                    batch.drain(..).for_each(|job| self.take(job));
-                    if self.in_flight.len() > taken {
+                job = jobs.recv(), if room => {
+                    open = job.is_some();
+                    let do_others_wait = !self.in_flight.is_empty();
+                    job.into_iter().for_each(|job| self.take(job));
+                    if do_others_wait {
                         // Where several ask, more are about to. They go first, and share one write.
                         yield_now().await;
-                        while self.has_room() && let Ok(job) = jobs.try_recv() {
-                            self.take(job);
-                        }
                     }
+                    self.take_waiting(jobs);
                 }
-                _ = look.tick(), if !self.in_flight.is_empty() => {
-                    if self.is_overdue(Instant::now()) {
+                _ = look.tick(), if !self.in_flight.is_empty() || self.grown.is_some() => {
+                    self.shrink();
+                    if !self.in_flight.is_empty() && self.is_overdue(Instant::now()) {
                         return End::Overdue;
                     }
                 }

@@ -19,11 +19,15 @@ use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+pub const DRIP: Duration = Duration::from_millis(10);
+
 /// What a node does with a command on keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mood {
     /// Answers like a node; redirects what the cluster's present map gives to others.
     Serve,
+    /// The same, a byte in each [`DRIP`].
+    Drip,
     /// Reads and never answers.
     Stall,
     /// Closes the connection when it meets a command on keys.
@@ -201,6 +205,10 @@ async fn serve(mut stream: TcpStream, node: Arc<Node>, view: Arc<Mutex<View>>) {
                 }
             }
         }
+        while !output.is_empty() && *node.mood.lock().unwrap() == Mood::Drip {
+            stream.write_all(&output.split_to(1)).await.ok();
+            tokio::time::sleep(DRIP).await;
+        }
         if stream.write_all(&output).await.is_err() {
             return;
         }
@@ -275,7 +283,7 @@ fn answer(args: &[Bytes], node: &Node, view: &Mutex<View>, output: &mut BytesMut
             out.error(error);
             return Next::GoOn;
         }
-        Mood::Serve | Mood::Guard => {}
+        Mood::Serve | Mood::Drip | Mood::Guard => {}
     }
     if let Some(key) = args.get(1) {
         let view = view.lock().unwrap();
