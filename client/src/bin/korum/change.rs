@@ -3,7 +3,7 @@
 //! For: one way for all: the plan is shown, somebody agrees, the node that answers is told, and who likes waits.
 //! Not here: the plan (`plan`), nodes that join first (`newcomer`), settings of single nodes (`set`).
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::Args;
 use korum_protocol::id::NodeId;
@@ -182,6 +182,10 @@ pub fn declined() -> Answer {
 /// When nobody does.
 pub fn agreed(plan: &Plan, consent: Consent, reader: Reader) -> Result<bool, Failure> {
     if consent.yes {
+        // Before the change, since waiting for it may never end.
+        for risk in plan.risks() {
+            let _ = writeln!(io::stderr(), "korum: warning: {risk}");
+        }
         return Ok(true);
     }
     if reader.wants_json || !io::stdin().is_terminal() {

@@ -99,9 +99,9 @@ pub fn text(status: &Value, paper: Paper) -> String {
         let advice = "nodes that left slow placement down; `korum compact` tidies up";
         facts.push(("advice", Cell::from(advice).painted(Paint::Warning)));
     }
-    if let Some(node) = nodes().find(|node| status["moving"] != 0 && is_full(node)) {
+    if let Some(node) = nodes().find(|node| is_full(node)) {
         let advice = format!(
-            "{} has no room for more copies: raise its maxmemory, add a node, or delete keys",
+            "{} has no room for more copies or writes: raise its maxmemory, add a node, or delete keys",
             address(node)
         );
         facts.push(("advice", Cell::from(advice).painted(Paint::Warning)));
@@ -239,11 +239,10 @@ node      address         state   role    primary  copies     keys   memory  lag
     }
 
     #[test]
-    fn moves_that_wait_for_memory_are_explained() {
+    fn a_node_far_above_its_limit_is_named() {
         let mut status = status();
-        status["nodes"][1]["maxmemory"] = (190 << 20).into();
         assert!(!text(&status, Paper::plain(200)).contains("advice"));
-        status["moving"] = 9.into();
+        status["nodes"][1]["maxmemory"] = (190 << 20).into();
         assert!(text(&status, Paper::plain(200)).contains("127.0.0.1:7002 has no room for more copies"));
     }
 

@@ -77,7 +77,7 @@ impl Plan {
     }
 
     /// What else should be known before anything is done.
-    fn risks(&self) -> Vec<String> {
+    pub fn risks(&self) -> Vec<String> {
         let then = &self.forecast.then.map;
         let eligible = then.nodes.values().filter(|node| node.is_eligible()).count();
         let copies = usize::from(then.replication).min(eligible);
