@@ -185,3 +185,51 @@ fn a_partition_that_is_written_meanwhile_is_as_of_one_moment() {
     assert!(values.items().iter().all(|value| value.text() == first), "{values:?}");
     cluster.wait_ready(PATIENCE);
 }
+
+#[test]
+fn large_collections_come_back_under_a_limit_that_has_little_room_beside_them() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let backup = directory.path().join("large");
+    let cluster = Cluster::start_with(1, &["--partitions", "64"]);
+    let mut client = cluster.client(0);
+    let _ = answers(&mut client, &["SELECT 2"]);
+    for (command, rounds) in [("HSET hash", 30), ("ZADD zset", 1), ("RPUSH list", 1), ("SADD set", 1)] {
+        for round in 0..rounds {
+            let items: String = (0..1000).map(|item| format!(" {round}.{item} {item:x>1000}")).collect();
+            let _ = answers(&mut client, &[&format!("{command}{items}")]);
+        }
+    }
+    for id in 1..1000 {
+        let _ = answers(&mut client, &[&format!("XADD stream {id} field {id:x>4000}")]);
+    }
+    let marks = [
+        "XGROUP CREATE stream g 0",
+        "XREADGROUP GROUP g c COUNT 5 STREAMS stream >",
+        "PEXPIREAT list 9999999999999",
+    ];
+    let _ = answers(&mut client, &marks);
+    let reads = [
+        "HLEN hash",
+        "HGET hash 29.999",
+        "PTTL hash",
+        "ZRANGE zset 0 -1 WITHSCORES",
+        "LRANGE list 0 -1",
+        "PEXPIRETIME list",
+        "SCARD set",
+        "XRANGE stream - +",
+        "XPENDING stream g",
+    ];
+    let expected = answers(&mut client, &reads);
+    let used = client.figure("used_memory");
+    assert_done(&korum(&cluster, &["backup"], &backup));
+    let _ = answers(&mut client, &["CONFIG SET maxmemory 1"]);
+    assert_eq!(korum(&cluster, &["restore", "--replace"], &backup).status.code(), Some(4));
+    assert!(answers(&mut client, &reads) == expected, "who is full keeps what it has");
+    let _ = answers(&mut client, &["FLUSHALL SYNC", &format!("CONFIG SET maxmemory {}", used - (20 << 20))]);
+    let refused = korum(&cluster, &["restore"], &backup);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("raise maxmemory"), "{refused:?}");
+    assert_eq!(answers(&mut client, &["EXISTS hash"]), [Reply::Integer(0)], "no half is left");
+    let _ = answers(&mut client, &[&format!("CONFIG SET maxmemory {}", used + (24 << 20))]);
+    assert_done(&korum(&cluster, &["restore", "--replace"], &backup));
+    assert!(answers(&mut client, &reads) == expected);
+}

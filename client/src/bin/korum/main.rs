@@ -14,6 +14,7 @@ mod units;
 mod socket;
 mod node;
 mod cluster;
+mod write;
 // The subcommands.
 mod status;
 mod explain;

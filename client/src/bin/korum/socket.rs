@@ -18,9 +18,9 @@ const BEGIN_TLS: Duration = Duration::from_secs(10);
 pub type Socket = Box<dyn Stream>;
 
 /// What a connection stands on.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
 /// What TLS says of a failure, and which option helps.
 pub fn explain(error: &str) -> String {

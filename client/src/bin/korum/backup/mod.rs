@@ -31,7 +31,7 @@ const FORMAT: u32 = 1;
 const ENTRIES: u8 = 1;
 /// Record: the libraries of functions, as `FUNCTION DUMP` writes them.
 const FUNCTIONS: u8 = 2;
-/// Connections, and files, at a time.
+/// Requests, and files, at a time.
 const AT_A_TIME: usize = 4;
 /// How often something is tried that fails in passing: a failover takes a second.
 const TRIES: u32 = 20;

@@ -7,8 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
+use korum_protocol::rdb::file::Key;
+use korum_protocol::rdb::payload;
 use korum_protocol::resp::decode::Reply;
 use serde_json::json;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -22,6 +25,7 @@ use crate::cluster::{Cluster, address};
 use crate::failure::{Failure, judged};
 use crate::node::Node;
 use crate::units;
+use crate::write::{Stopped, Terms, Whole, Writer};
 
 /// Commands that are sent together: their answers fit into what sockets hold, so neither side waits for the other.
 const AT_ONCE: usize = 500;
@@ -59,10 +63,11 @@ pub async fn run(
     let progress = Arc::new(Progress::default());
     let shown = progress.show("restored", Some(summary.keys), None);
     let (mut tasks, has_failed) = (JoinSet::new(), Arc::new(AtomicBool::new(false)));
+    let large = Arc::new(LargeValues { whole: Whole::of(&cluster).await, writer: Mutex::default() });
     for (number, (name, _)) in summary.files.iter().enumerate() {
         let (doors, has_failed) = (Arc::clone(&doors), Arc::clone(&has_failed));
         let door = Door { access: access.clone(), doors, turn: number, node: None, has_failed };
-        tasks.spawn(read_file(directory.join(name), door, Arc::clone(&progress)));
+        tasks.spawn(read_file(directory.join(name), door, Arc::clone(&large), Arc::clone(&progress)));
     }
     // After a failure the others wait for their answers, or the node would write keys after this has ended.
     let mut outcome = Ok(());
@@ -73,7 +78,7 @@ pub async fn run(
     }
     progress::end(&shown);
     let keys = progress.keys.load(Relaxed);
-    outcome.map_err(|failure| match failure.with(&unfinished(keys)) {
+    outcome.map_err(|failure| match unfinished(failure, keys) {
         // Something was changed.
         Failure::Unavailable(text) => Failure::Unknown(text),
         failure => failure,
@@ -85,7 +90,8 @@ pub async fn run(
         text +=
             &format!(" {} keys went again, since memory is short: raise maxmemory.", units::count(evicted));
     }
-    Ok(Answer::yes_if(evicted == 0, reader.paper.prose(&text), json!({"keys": keys, "evicted": evicted})))
+    let json = json!({"keys": keys, "evicted": evicted});
+    Ok(Answer::yes_if(evicted == 0, reader.paper.prose(&text), json))
 }
 
 fn read_summary(directory: &Path) -> Result<Summary, Failure> {
@@ -103,20 +109,38 @@ async fn holds_keys(node: &mut Node) -> Result<bool, Failure> {
     Ok(node.text(&["INFO", "keyspace"]).await?.lines().any(|line| line.starts_with("db")))
 }
 
-/// What is to be known of a cluster that has a part of a backup.
-fn unfinished(keys: u64) -> String {
+/// With what is to be known of a cluster that has a part of a backup.
+fn unfinished(failure: Failure, keys: u64) -> Failure {
     let keys = units::several(keys as usize, "key");
-    format!(
-        "; {keys} of the backup or more are in the cluster: say it again with --replace to get all of them"
-    )
+    let first = if is_full(&failure.to_string()) { "raise maxmemory or add a node, and " } else { "" };
+    failure.with(&format!(
+        "; {keys} of the backup or more are in the cluster: {first}say it again with --replace to get all of them"
+    ))
 }
 
-async fn read_file(path: PathBuf, mut door: Door, progress: Arc<Progress>) -> Result<(), Failure> {
+fn is_full(why: &str) -> bool {
+    why.contains("OOM ")
+}
+
+async fn read_file(
+    path: PathBuf,
+    mut door: Door,
+    large: Arc<LargeValues>,
+    progress: Arc<Progress>,
+) -> Result<(), Failure> {
     let mut reading = Reading::open(&path)?;
     while let Some(record) = reading.next()? {
         match record {
             Record::Entries(entries) => {
-                for part in parts(&entries) {
+                let mut whole = Vec::with_capacity(entries.len());
+                for entry in entries {
+                    if large.write(&entry, &door).await? {
+                        progress.step(1, entry.bytes());
+                    } else {
+                        whole.push(entry);
+                    }
+                }
+                for part in parts(&whole) {
                     door.send(&commands(part)).await?;
                     progress.step(part.len() as u64, part.iter().map(Entry::bytes).sum());
                 }
@@ -165,6 +189,50 @@ fn commands(entries: &[Entry]) -> Vec<Vec<Bytes>> {
     commands
 }
 
+/// Collections that would take too much memory at once: they go in pieces, one after the other.
+struct LargeValues {
+    whole: Whole,
+    /// From the first one on.
+    writer: Mutex<Option<Writer>>,
+}
+
+impl LargeValues {
+    /// False for an entry that is to go whole; also if it was evicted half-way, for the deadline that it has meanwhile.
+    async fn write(&self, entry: &Entry, door: &Door) -> Result<bool, Failure> {
+        if self.whole.takes_any(entry.payload.len()) {
+            return Ok(false);
+        }
+        // What is wrong with a payload a node says.
+        let value =
+            payload::value(&entry.payload).ok().filter(|(form, bytes)| !self.whole.takes(*form, bytes.len()));
+        let Some((form, bytes)) = value else { return Ok(false) };
+        let deadline_ms = Some(entry.deadline_ms).filter(|&deadline| deadline > 0);
+        let key = Key {
+            database: entry.database.into(),
+            name: entry.name.clone(),
+            form,
+            deadline_ms,
+            idle_seconds: None,
+            at: 0,
+        };
+        let mut writer = self.writer.lock().await;
+        door.may_send()?;
+        let writer = match &mut *writer {
+            Some(writer) => writer,
+            None => {
+                let nodes = door.doors.to_vec();
+                writer.insert(
+                    Writer::connect(&Access { nodes, ..door.access.clone() }, Terms::default()).await?,
+                )
+            }
+        };
+        writer
+            .all_of_large(&key, bytes)
+            .await
+            .map_err(|Stopped(why)| if is_full(&why) { Failure::Refused(why) } else { Failure::Unknown(why) })
+    }
+}
+
 /// A connection to one node after the other, as long as they answer.
 struct Door {
     access: Access,
@@ -176,13 +244,18 @@ struct Door {
 }
 
 impl Door {
+    fn may_send(&self) -> Result<(), Failure> {
+        if self.has_failed.load(Relaxed) {
+            return Err(Failure::Refused("another part of the backup has failed".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Has all commands done. Each may be done twice, which makes no difference.
     async fn send(&mut self, commands: &[Vec<Bytes>]) -> Result<(), Failure> {
         let mut tries = 0;
         loop {
-            if self.has_failed.load(Relaxed) {
-                return Err(Failure::Refused("another part of the backup has failed".to_owned()));
-            }
+            self.may_send()?;
             match self.try_send(commands).await {
                 Err(failure) if is_passing(&failure) && tries < TRIES => {
                     tries += 1;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use korum_protocol::map::Row;
 use korum_protocol::records::RecordWriter;
 use korum_protocol::resp::decode::Reply;
 use serde_json::json;
@@ -34,10 +35,23 @@ struct Work {
     access: Access,
     /// Client ports of the nodes that are up.
     doors: Vec<String>,
-    partitions: u32,
+    /// Which of them is the primary of each partition: through another one a piece would take memory at both.
+    primaries: Vec<usize>,
     next: AtomicU32,
     progress: Arc<Progress>,
     blurred: AtomicU64,
+}
+
+/// The way to the partitions of one primary: that node, until it fails.
+struct Way {
+    turn: usize,
+    node: Option<Node>,
+}
+
+impl Way {
+    fn to(turn: usize) -> Self {
+        Self { turn, node: None }
+    }
 }
 
 /// Writes all keys of the cluster into an empty directory.
@@ -48,22 +62,23 @@ pub async fn run(access: &Access, directory: &Path, reader: Reader) -> Result<An
     let mut cluster = Cluster::open(access).await?;
     prepare(directory)?;
     let began = unix_seconds();
-    let up = cluster.view.map.nodes.values().filter(|node| node.is_up());
+    let up = cluster.view.map.nodes.iter().filter(|(_, node)| node.is_up());
+    let door_of = |row: &Row| up.clone().position(|(&id, _)| row.primary == Some(id)).unwrap_or(0);
     let work = Arc::new(Work {
         access: access.clone(),
-        doors: up.map(address).collect(),
-        partitions: cluster.view.map.partitions,
+        primaries: cluster.view.table.rows.iter().map(door_of).collect(),
+        doors: up.map(|(_, node)| address(node)).collect(),
         next: AtomicU32::new(0),
         progress: Arc::default(),
         blurred: AtomicU64::new(0),
     });
     let functions = cluster.door.call(&["FUNCTION", "DUMP"]).await?;
-    let shown = work.progress.show("saved", None, Some(u64::from(work.partitions)));
+    let shown = work.progress.show("saved", None, Some(work.primaries.len() as u64));
     let mut tasks = JoinSet::new();
     for number in 0..AT_A_TIME {
         let name = format!("keys-{number}.korum");
         let functions = (number == 0).then(|| functions.clone());
-        tasks.spawn(write_file(Arc::clone(&work), number, directory.join(&name), name, functions));
+        tasks.spawn(write_file(Arc::clone(&work), directory.join(&name), name, functions));
     }
     let mut files = Vec::new();
     while let Some(ended) = tasks.join_next().await {
@@ -134,7 +149,6 @@ fn finish(directory: &Path, summary: &Summary) -> Result<(), Failure> {
 /// Writes partitions, each as a whole, until none is left; the file's name and its number of keys.
 async fn write_file(
     work: Arc<Work>,
-    number: usize,
     path: PathBuf,
     name: String,
     functions: Option<Reply>,
@@ -145,13 +159,11 @@ async fn write_file(
     if let Some(codes) = functions.as_ref().and_then(Reply::as_bytes) {
         records.write(FUNCTIONS, &[codes]).map_err(&failed)?;
     }
-    let (mut door, mut keys) = (None, 0);
+    let (mut doors, mut keys) = ((0..work.doors.len()).map(Way::to).collect::<Vec<_>>(), 0);
     loop {
         let partition = work.next.fetch_add(1, Relaxed);
-        if partition >= work.partitions {
-            break;
-        }
-        let content = read_patiently(&work, &mut door, number, partition).await?;
+        let Some(&primary) = work.primaries.get(partition as usize) else { break };
+        let content = read_patiently(&work, &mut doors[primary], partition).await?;
         let (mut record, mut count, mut bytes) = (Vec::new(), 0, 0);
         for entry in content.into_entries() {
             entry.encode(&mut record);
@@ -175,21 +187,16 @@ async fn write_file(
 }
 
 /// Reads a partition, through another node if one does not answer.
-async fn read_patiently(
-    work: &Work,
-    door: &mut Option<Node>,
-    number: usize,
-    partition: u32,
-) -> Result<Partition, Failure> {
+async fn read_patiently(work: &Work, door: &mut Way, partition: u32) -> Result<Partition, Failure> {
     let mut tries = 0;
     loop {
-        let outcome = match door {
+        let outcome = match &mut door.node {
             Some(node) => read(work, node, partition).await,
             None => {
-                let address = &work.doors[(number + tries as usize) % work.doors.len()];
+                let address = &work.doors[door.turn % work.doors.len()];
                 match Node::connect(address, &work.access).await {
                     Ok(node) => {
-                        *door = Some(node);
+                        door.node = Some(node);
                         continue;
                     }
                     Err(failure) => Err(failure),
@@ -198,7 +205,7 @@ async fn read_patiently(
         };
         match outcome {
             Err(failure) if is_passing(&failure) && tries < TRIES => {
-                (*door, tries) = (None, tries + 1);
+                (*door, tries) = (Way::to(door.turn + 1), tries + 1);
                 sleep(PAUSE).await;
             }
             outcome => return outcome,

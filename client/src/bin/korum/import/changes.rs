@@ -9,7 +9,7 @@ use bytes::Bytes;
 use korum_client::Args;
 use korum_protocol::command::{key_positions, resolve};
 
-use super::Stopped;
+use crate::write::Stopped;
 
 /// What a server's commands have changed.
 #[derive(Debug, Default)]

@@ -19,13 +19,13 @@ use korum_protocol::resp::decode::{Reply, encode_request};
 use tokio::signal::ctrl_c;
 use tokio::time::sleep;
 
+use super::Options;
 use super::changes::Changes;
 use super::inventory::{Inventory, shown};
 use super::progress::{Progress, Size};
 use super::server::Server;
-use super::write::{Life, Write, Writer};
-use super::{Options, Stopped};
 use crate::units::{bytes, count};
+use crate::write::{Life, Stopped, Write, Writer};
 
 /// Keys that are asked for together.
 const TOGETHER: usize = 200;

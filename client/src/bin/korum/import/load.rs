@@ -4,8 +4,6 @@
 //! held than a value that goes whole, the largest item, and what is on its way.
 //! Not here: where bytes come from (`source`), how keys get to the cluster (`write`).
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use bytes::{Bytes, BytesMut};
 use korum_protocol::rdb::file::{Event, Key, Reader};
 use korum_protocol::rdb::form::Kind;
@@ -13,16 +11,15 @@ use korum_protocol::rdb::payload;
 use korum_protocol::rdb::string::length;
 
 use super::inventory::{Inventory, module_name};
-use super::pieces::Pieces;
 use super::progress::Progress;
 use super::server::Server;
 use super::source::Source;
-use super::write::{Life, Write, Writer};
-use super::{Options, Stopped, follow};
+use super::{Options, follow};
+use crate::write::{Large, Life, Stopped, Write, Writer, now_ms};
 
-/// A collection that takes more in the source goes in pieces, bytes. One that goes whole holds up its partition for
-/// some tens of milliseconds.
-const WHOLE_BYTES_MAX: usize = 8 << 20;
+/// A collection that takes more in the source goes in pieces under any memory limit, bytes. One that goes whole holds up its
+/// partition for some tens of milliseconds.
+const GATHERED_BYTES_MAX: usize = 8 << 20;
 
 /// What becomes of a value that is being read.
 enum Fate {
@@ -31,7 +28,7 @@ enum Fate {
     /// Its type and bytes so far.
     Whole(Vec<u8>),
     /// It is large.
-    Pieces(Box<Pieces>),
+    Pieces(Box<Large>),
 }
 
 struct Value {
@@ -194,7 +191,8 @@ impl<'a> Load<'a> {
                 Fate::Passed => {}
                 Fate::Whole(body) => {
                     body.extend_from_slice(bytes);
-                    if is_last {
+                    let is_large = !writer.whole.takes(value.key.form, body.len());
+                    if is_last && !is_large {
                         let mut payload = std::mem::take(body);
                         payload::finish(&mut payload, self.reader.version());
                         let key = &value.key;
@@ -202,25 +200,19 @@ impl<'a> Load<'a> {
                         let (name, idle_seconds) = (key.name.clone(), key.idle_seconds);
                         let write = Write::Restore { key: name, payload: payload.into(), life, idle_seconds };
                         writer.write(key.database, key.at, write).await?;
-                    } else if body.len() > WHOLE_BYTES_MAX {
+                    } else if is_large || body.len() > GATHERED_BYTES_MAX {
                         let body = std::mem::take(body);
-                        let mut pieces = Box::new(Pieces::new(&value.key));
-                        let is_begun = writer.begin_large(&value.key).await?
-                            && writer.large(&value.key, pieces.read(&body[1..])).await?;
-                        value.fate = if is_begun { Fate::Pieces(pieces) } else { Fate::Passed };
+                        value.fate = Fate::Passed;
+                        if let Some(mut large) = writer.begin_large(&value.key).await?
+                            && writer.large(&mut large, &body[1..], is_last).await?
+                        {
+                            value.fate = Fate::Pieces(Box::new(large));
+                        }
                     }
                 }
-                Fate::Pieces(pieces) => {
-                    let mut is_taken = writer.large(&value.key, pieces.read(bytes)).await?;
-                    let mut behind = is_last.then(|| pieces.behind()).into_iter().flatten();
-                    while is_taken && let Some(made) = behind.next() {
-                        is_taken = writer.large(&value.key, made).await?;
-                    }
-                    drop(behind);
-                    if !is_taken {
+                Fate::Pieces(large) => {
+                    if !writer.large(large, bytes, is_last).await? {
                         value.fate = Fate::Passed;
-                    } else if is_last {
-                        writer.end_large(&value.key).await?;
                     }
                 }
             }
@@ -230,11 +222,6 @@ impl<'a> Load<'a> {
         }
         Ok(())
     }
-}
-
-/// The time of this machine, for what has ended long ago; what is about to end the nodes decide.
-fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
 }
 
 #[cfg(test)]

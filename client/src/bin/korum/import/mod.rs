@@ -1,17 +1,13 @@
 //! `korum import`: the data of a Redis or Valkey, from a file or from the server while it runs.
 //!
 //! For: options, and what is said in the end.
-//! Modules in reading order: bytes come from a `source`, `load` reads keys out of them, `write` brings them to the
-//! cluster, `pieces` and `groups` those that are too large to go whole; `follow` copies what changes afterwards, which
-//! `changes` tells.
+//! Modules in reading order: bytes come from a `source`, `load` reads keys out of them and hands them to
+//! `crate::write`; `follow` copies what changes afterwards, which `changes` tells.
 
 mod source;
 mod server;
 mod load;
 mod inventory;
-mod write;
-mod pieces;
-mod groups;
 mod changes;
 mod follow;
 mod progress;
@@ -29,11 +25,11 @@ use crate::args::Access;
 use crate::failure::Failure;
 use crate::paper::{Cell, Paint, Paper};
 use crate::units::{count, duration, several};
+use crate::write::{Outcome, Terms, Writer};
 use inventory::{Inventory, printable, shown};
 use load::Load;
 use progress::{Progress, Size};
 use source::Source;
-use write::{Outcome, Writer};
 
 /// What is imported, and how.
 #[derive(Args, Clone, Default)]
@@ -121,17 +117,6 @@ impl Options {
     }
 }
 
-/// Why an import ended before its source did. What was written stays.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Stopped(String);
-
-impl From<Failure> for Stopped {
-    fn from(failure: Failure) -> Self {
-        Self(failure.to_string())
-    }
-}
-
 /// Imports and tells.
 ///
 /// # Errors
@@ -152,7 +137,8 @@ pub async fn run(access: &Access, options: &Options, reader: Reader) -> Result<A
             options.from
         )));
     }
-    let mut writer = if options.dry_run { None } else { Some(Writer::connect(access, options).await?) };
+    let terms = Terms { keeps: options.keep, into: options.into_db };
+    let mut writer = if options.dry_run { None } else { Some(Writer::connect(access, terms).await?) };
     let begin = Instant::now();
     let mut load = Load::new(options, writer.as_mut(), Progress::new(source.size()));
     let mut ended = load.run(source).await;

@@ -12,10 +12,10 @@ use bytes::BytesMut;
 use korum_client::{Seed, Tls};
 use tokio::task::block_in_place;
 
-use super::Stopped;
 use super::progress::Size;
 use super::server::Server;
 use crate::failure::Failure;
+use crate::write::Stopped;
 
 /// Bytes that are read at a time.
 const CHUNK: usize = 256 << 10;

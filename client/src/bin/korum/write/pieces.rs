@@ -1,7 +1,7 @@
 //! Large collections, as commands that build them bit by bit.
 //!
 //! For: what `RESTORE` would have to carry at once. Pure: items in, commands out.
-//! Not here: the groups of streams (`groups`), sending (`write`).
+//! Not here: the groups of streams (`groups`), sending (`large`).
 
 use bytes::Bytes;
 use korum_client::Args;

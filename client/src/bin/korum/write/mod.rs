@@ -2,19 +2,22 @@
 //!
 //! For: many writes under way and little memory: batches that travel together, repeated until their outcome is known,
 //! which does no harm, since every write is whole.
-//! Not here: what is written (`load`, `follow`), large values (`large`).
+//! Not here: what is written (`import`, `backup::restore`).
+//! Next: a `large` collection goes in `pieces`, and behind those of a stream its `groups`.
 
 mod large;
+mod pieces;
+mod groups;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use korum_client::{Args, AttemptError, Client, ClientBuilder, Error, Reply};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::{Options, Stopped};
+pub use self::large::{Large, Whole};
 use crate::args::Access;
 use crate::cluster::{Cluster, address};
 use crate::failure::Failure;
@@ -25,15 +28,26 @@ const BATCH_KEYS: usize = 500;
 const BATCH_BYTES: usize = 1 << 20;
 /// Bytes that are under way, but for a single larger value.
 const FLYING_BYTES: usize = 32 << 20;
-/// How long the cluster may serve nothing before an import gives up: longer than any failover.
+/// How long the cluster may serve nothing before a writer gives up: longer than any failover.
 const GIVE_UP: Duration = Duration::from_secs(60);
 /// Pause before a write is repeated.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Reasons that are kept of writes that were refused.
 const REASONS: usize = 5;
 /// Why nothing can be written to a database that the cluster has not.
-const NO_DATABASE: &str = "the cluster has no database of this number: choose another with --into-db (CONFIG GET databases \
-                           tells how many it has)";
+const NO_DATABASE: &str = "the cluster has no database of this number: CONFIG GET databases tells how many it has, and \
+                           an import can choose another with --into-db";
+
+/// Why writing ended before its source did. What was written stays.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Stopped(pub String);
+
+impl From<Failure> for Stopped {
+    fn from(failure: Failure) -> Self {
+        Self(failure.to_string())
+    }
+}
 
 /// For how long a key lives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -144,6 +158,15 @@ struct Sent {
     outcome: Result<Outcome, Stopped>,
 }
 
+/// How keys are written; by default each replaces the one of its name, in its own database.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Terms {
+    /// Those that the cluster has stay as they are.
+    pub keeps: bool,
+    /// The database that all go to.
+    pub into: Option<u8>,
+}
+
 /// Brings keys to one cluster.
 pub struct Writer {
     cluster: Cluster,
@@ -157,8 +180,8 @@ pub struct Writer {
     /// Where the batches that are under way begin in the source.
     begun: BTreeSet<u64>,
     stopped: Option<Stopped>,
-    /// When the last item ends that was written of the present large value, Unix ms; 0 before its first piece.
-    large_until_ms: u64,
+    /// What the cluster takes at once.
+    pub whole: Whole,
     /// What became of all that came back.
     pub outcome: Outcome,
 }
@@ -168,31 +191,31 @@ impl Writer {
     ///
     /// # Errors
     /// When no node answers.
-    pub async fn connect(access: &Access, options: &Options) -> Result<Self, Failure> {
+    pub async fn connect(access: &Access, Terms { keeps, into }: Terms) -> Result<Self, Failure> {
         let cluster = Cluster::open(access).await?;
         // The node that was named may be gone before the client of another database begins.
         let known = access.nodes.iter().cloned().chain(cluster.view.map.nodes.values().map(address));
         let access = &Access { nodes: known.collect(), ..access.clone() };
-        let builder = access.client()?.connection_name("korum-import");
+        let builder = access.client()?.connection_name("korum-import").client_ports_only();
         let builder = builder.request_deadline(GIVE_UP).connect_deadline(access.patience());
         let mut writer = Self {
             evicted_before: cluster.evicted().await,
+            whole: Whole::of(&cluster).await,
             cluster,
             builder,
-            keeps: options.keep,
-            into: options.into_db,
+            keeps,
+            into,
             databases: BTreeMap::new(),
             flying: JoinSet::new(),
             flying_bytes: 0,
             begun: BTreeSet::new(),
             stopped: None,
-            large_until_ms: 0,
             outcome: Outcome::default(),
         };
         // A cluster that is not there is no import that ended early; nor is one without this database.
-        let opened = writer.open(options.into_db.unwrap_or(0)).await;
+        let opened = writer.open(into.unwrap_or(0)).await;
         let (client, _) = opened.map_err(|error| Failure::Unavailable(error.0))?;
-        let is_chosen = options.into_db.is_some_and(|number| number != 0);
+        let is_chosen = into.is_some_and(|number| number != 0);
         if is_chosen && client.command("PING").await.is_err_and(|error| is_no_database(&error)) {
             return Err(Failure::Usage(NO_DATABASE.to_owned()));
         }
@@ -329,7 +352,12 @@ impl Writer {
     }
 }
 
-/// What an answer means for an import.
+/// The time of this machine, Unix ms, for what has ended long ago; what is about to end the nodes decide.
+pub fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
+}
+
+/// What an answer means for a writer.
 enum Verdict {
     /// It was done.
     Done(Reply),

@@ -2,7 +2,7 @@
 //!
 //! For: what stands behind the entries of a stream: groups, who reads in them, what is pending, and the stream's
 //! accounts. There may be millions of pending entries, so commands are made when they are asked for.
-//! Not here: entries (`pieces`), sending (`write`).
+//! Not here: entries (`pieces`), sending (`large`).
 
 use std::collections::HashMap;
 use std::iter::{from_fn, once};
