@@ -358,3 +358,20 @@ fn who_waits_for_a_group_learns_that_its_stream_is_gone_in_whatever_way() {
         }
     }
 }
+
+#[test]
+fn nothing_is_taken_for_a_client_that_was_killed_or_unblocked() {
+    let _alone = alone();
+    let cluster = Cluster::start(2);
+    for (node, end) in [(0, "KILL ID"), (1, "KILL ID"), (0, "UNBLOCK"), (1, "UNBLOCK")] {
+        let (mut waiter, mut operator) = (cluster.client(node), cluster.client(node));
+        let id = waiter.call("CLIENT ID").expect("CLIENT ID").text();
+        waiter.send(b"BLPOP queue 0\r\n").expect("sent");
+        wait_blocked(&cluster, 1);
+        operator
+            .send(format!("CLIENT {end} {id}\r\nRPUSH queue item\r\nLPOP queue\r\n").as_bytes())
+            .expect("sent");
+        assert_eq!([(); 3].map(|()| operator.reply().expect("a reply").text()), ["1", "1", "item"], "{end}");
+        assert_eq!(waiter.reply().is_ok(), end == "UNBLOCK");
+    }
+}

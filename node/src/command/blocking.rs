@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use korum_protocol::command::CommandId;
 use korum_protocol::resp::Args;
-use korum_protocol::resp::decode::encode_request;
+use korum_protocol::resp::decode::encoded_request;
 
 use super::args::is;
 use super::stream::last_id;
@@ -66,9 +66,8 @@ pub const LAST_IDS: &[u8] = b"LAST";
 /// `KORUM READY slot word key …`, encoded.
 #[must_use]
 pub fn ready_request(slot: u16, word: &[u8], keys: &[&[u8]]) -> Bytes {
-    let (slot, mut request) = (slot.to_string(), BytesMut::new());
-    encode_request(&[&[b"KORUM", b"READY", slot.as_bytes(), word], keys].concat(), &mut request);
-    request.freeze()
+    let slot = slot.to_string();
+    encoded_request(&[&[b"KORUM", b"READY", slot.as_bytes(), word], keys].concat())
 }
 
 /// What `KORUM READY` asks for: `LIST` or `ZSET`; `None` for a value of any type.

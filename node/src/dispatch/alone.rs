@@ -2,7 +2,7 @@
 //!
 //! For: proposals of operators, changes of users and of settings that hold for all, `SHUTDOWN`, `SWAPDB`; what goes over
 //! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`; `INFO`, which counts them everywhere, `PUBSUB` and `KORUM HOTKEYS`, which
-//! ask all nodes, `DEBUG SLEEP`; changes of scripts and functions.
+//! ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT KILL` and `UNBLOCK`.
 //! Not here: parsing them (`command`).
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ use crate::admin::{info, snapshot};
 use crate::cluster::{MeetError, ReformError};
 use crate::command::outcome::Outcome;
 use crate::command::server;
-use crate::command::{debug, korum};
+use crate::command::{client, debug, korum};
 use crate::node::Node;
 use korum_raft::ProposeError;
 
@@ -43,10 +43,17 @@ pub fn runs_alone(spec: &CommandSpec, args: &Args<'_>) -> bool {
         || settings::runs_alone(spec.id, args)
 }
 
-/// Does it take as long as there are keys? What else runs alone waits for somebody.
+/// Does it take as long as there are keys, or clients? What else runs alone only waits for somebody.
 #[must_use]
 pub fn is_work(spec: &CommandSpec) -> bool {
-    matches!(spec.id, CommandId::Keys | CommandId::FlushDb | CommandId::FlushAll)
+    matches!(
+        spec.id,
+        CommandId::Keys
+            | CommandId::FlushDb
+            | CommandId::FlushAll
+            | CommandId::ClientKill
+            | CommandId::ClientUnblock
+    )
 }
 
 fn is_for_the_cluster(id: CommandId) -> bool {
@@ -55,6 +62,8 @@ fn is_for_the_cluster(id: CommandId) -> bool {
         CommandId::Info
             | CommandId::Shutdown
             | CommandId::Wait
+            | CommandId::ClientKill
+            | CommandId::ClientUnblock
             | CommandId::SwapDb
             | CommandId::FlushDb
             | CommandId::FlushAll
@@ -130,6 +139,11 @@ async fn run_flat(
                 Err(text) => reply.error(&text),
             }
             return;
+        }
+        CommandId::ClientKill | CommandId::ClientUnblock => {
+            client::client(*args, asker.session, asker.client, &node.clients, node.clock().now(), &mut reply);
+            // What is pushed behind the answer is not taken for them.
+            return node.clients.have_left().await;
         }
         CommandId::SwapDb => return databases::swap(node, args, caller, &mut reply).await,
         CommandId::FlushDb | CommandId::FlushAll => {

@@ -54,7 +54,7 @@ pub(super) async fn run(
         let left = until.map_or(LOOK_AGAIN, |until| until.since(node.clock().now()));
         node.changed_within(LOOK_AGAIN.min(left)).await;
     }
-    asker.client.set_flag(Flag::Blocked, false);
+    asker.client.end_wait();
 }
 
 /// Replicas that have everything this connection wrote, in the partition that has the fewest.

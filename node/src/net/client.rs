@@ -61,6 +61,8 @@ pub enum Flag {
     Told = 4096,
     /// Its request is a large write that is read as there is room.
     Inflow = 8192,
+    /// It is blocked, and was told to wait no more: its command may still take something.
+    Leaving = 16384,
 }
 
 const FLAG_LETTERS: [(Flag, char); 10] = [
@@ -424,6 +426,7 @@ impl Client {
 
     /// Asks its task to close it.
     pub fn kill(&self) {
+        self.begin_to_leave();
         self.killed.store(true, Relaxed);
         self.wake();
     }
@@ -456,7 +459,7 @@ impl Client {
 
     /// Wakes it from a blocking command; false if it is not in one.
     pub fn unblock(&self, why: Unblock) -> bool {
-        let blocked = self.has_flag(Flag::Blocked);
+        let blocked = self.begin_to_leave();
         if blocked {
             self.wait_no_more(why);
         }
@@ -467,6 +470,17 @@ impl Client {
     pub fn wait_no_more(&self, why: Unblock) {
         self.unblock.store(why as u8, Relaxed);
         self.wake();
+    }
+
+    /// False if it is not blocked.
+    fn begin_to_leave(&self) -> bool {
+        let leaving = |flags| (flags & Flag::Blocked as u32 != 0).then_some(flags | Flag::Leaving as u32);
+        self.flags.fetch_update(Relaxed, Relaxed, leaving).is_ok()
+    }
+
+    /// Its command waits nowhere any more.
+    pub fn end_wait(&self) {
+        self.flags.fetch_and(!(Flag::Blocked as u32 | Flag::Leaving as u32), Relaxed);
     }
 
     /// Takes the reason to wake up, if one was given.

@@ -22,6 +22,10 @@ use super::tracking::Tracker;
 use crate::env::{Clock, Tick};
 use crate::executor::lock;
 
+/// How long a command that waits may take to leave its queue: many round trips, if that is at another node.
+pub const LEAVING: Duration = Duration::from_millis(500);
+/// Pause between looks whether it has.
+const LEAVING_LOOK: Duration = Duration::from_millis(1);
 /// Text of the refusal when there are too many clients.
 pub const TOO_MANY: &str = "ERR max number of clients reached";
 
@@ -148,6 +152,18 @@ impl Registry {
     /// Number of connections in a blocking command.
     pub fn blocked(&self) -> usize {
         self.clients().values().filter(|client| client.has_flag(Flag::Blocked)).count()
+    }
+
+    /// Waits until the commands of those that were killed or unblocked have left their queues, for [`LEAVING`] at most.
+    pub async fn have_left(&self) {
+        let is_leaving = |client: &Arc<Client>| client.has_flag(Flag::Leaving);
+        let leaving: Vec<_> = self.clients().values().filter(|client| is_leaving(client)).cloned().collect();
+        let all = async {
+            while leaving.iter().any(is_leaving) {
+                tokio::time::sleep(LEAVING_LOOK).await;
+            }
+        };
+        let _ = tokio::time::timeout(LEAVING, all).await;
     }
 
     /// Memory that clients hold with their requests, replies and messages, bytes.

@@ -239,6 +239,14 @@ pub fn reply_length(buffer: &[u8]) -> Option<usize> {
     Guard::default().find_end(buffer).ok().flatten()
 }
 
+/// One request, in a buffer of its own.
+#[must_use]
+pub fn encoded_request(args: &[impl AsRef<[u8]>]) -> Bytes {
+    let mut request = BytesMut::new();
+    encode_request(args, &mut request);
+    request.freeze()
+}
+
 /// Appends one request to `out`: an array of bulk strings.
 pub fn encode_request(args: &[impl AsRef<[u8]>], out: &mut BytesMut) {
     let payload: usize = args.iter().map(|arg| arg.as_ref().len() + 16).sum();

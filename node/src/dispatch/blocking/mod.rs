@@ -11,12 +11,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions, resolve};
 use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::decode::encode_request;
+use korum_protocol::resp::decode::encoded_request;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
@@ -211,8 +211,6 @@ pub async fn run(
     if several.as_ref().is_some_and(Several::is_too_wide) && may_wait(spec, args) {
         return out.append(&error(caller, TOO_MANY_SLOTS));
     }
-    let mut request = BytesMut::new();
-    encode_request(&args.iter().collect::<Vec<_>>(), &mut request);
     let wait = timeout(spec.id, args, node.clock().wall_ms());
     let slots = key_positions(spec, args).map(|keys| keys.map(|at| slot_of(&args[at])).collect::<Vec<_>>());
     let booth = node.booths.take(node.id());
@@ -221,7 +219,7 @@ pub async fn run(
         spec,
         caller,
         client: asker.client,
-        request: request.freeze(),
+        request: encoded_request(&args.iter().collect::<Vec<_>>()),
         slots: slots.unwrap_or_default(),
         until: wait.map(|wait| node.clock().now() + wait),
         token: booth.token,
@@ -235,7 +233,7 @@ pub async fn run(
         None => call.run().await,
     };
     asker.session.written.extend(call.written.drain(..));
-    asker.client.set_flag(Flag::Blocked, false);
+    asker.client.end_wait();
     asker.client.set_blocked_bytes(0);
     out.append(&reply);
 }

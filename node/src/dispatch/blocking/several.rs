@@ -16,11 +16,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions};
 use korum_protocol::limits::{BULK_BYTES_MAX, KEY_BYTES_MAX};
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::decode::encode_request;
+use korum_protocol::resp::decode::encoded_request;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter, reply_length};
 use korum_protocol::rope::Rope;
 
@@ -134,12 +134,6 @@ impl Several {
     }
 }
 
-fn encoded(words: &[&[u8]]) -> Bytes {
-    let mut request = BytesMut::new();
-    encode_request(words, &mut request);
-    request.freeze()
-}
-
 /// The command with these keys instead of its own, which are `count` from `first` on.
 fn on_keys(spec: &CommandSpec, args: &Args<'_>, first: usize, count: usize, keys: &[&[u8]]) -> Bytes {
     let number = keys.len().to_string();
@@ -149,7 +143,7 @@ fn on_keys(spec: &CommandSpec, args: &Args<'_>, first: usize, count: usize, keys
     }
     words.extend(keys);
     words.extend(args.tail(first + count).iter());
-    encoded(&words)
+    encoded_request(&words)
 }
 
 /// `XREAD` of some of its streams, whose names begin at `first`.
@@ -168,7 +162,7 @@ fn read(args: &Args<'_>, first: usize, waits: bool, keys: &[&[u8]], ids: &[&[u8]
     words.push(b"STREAMS");
     words.extend(keys);
     words.extend(ids);
-    encoded(&words)
+    encoded_request(&words)
 }
 
 /// What is wrong with a command whatever its keys hold: run on no keys at all, it comes upon it.

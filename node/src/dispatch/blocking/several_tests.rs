@@ -11,7 +11,7 @@ fn caller(port: Port) -> Caller {
 
 fn several_at(port: Port, line: &str) -> Option<Several> {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let request = encoded(&words);
+    let request = encoded_request(&words);
     let mut parser = RequestParser::new(RequestLimits::default());
     assert!(matches!(parser.parse(&request), Ok(Parsed::Request { .. })));
     let args = parser.args(&request);

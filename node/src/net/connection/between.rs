@@ -19,7 +19,7 @@ use crate::admin::stats::Counter;
 use crate::dispatch::keyless::Asker;
 use crate::dispatch::{alone, blocking, track};
 use crate::executor::worker_number;
-use crate::net::clients::{Client, Unblock};
+use crate::net::clients::{Client, LEAVING, Unblock};
 use crate::net::large::MESSAGES_BYTES;
 use crate::net::measure::Measure;
 use crate::net::socket::Socket;
@@ -79,6 +79,13 @@ impl Connection {
             client.wait_no_more(Unblock::Timeout);
             std::future::pending().await
         };
+        let is_killed = async {
+            client.killed().await;
+            if blocking::may_wait(spec, &args) {
+                // Only its own end tells that it has left the queue of another node.
+                tokio::time::sleep(LEAVING).await;
+            }
+        };
         let run = async {
             if blocking::runs_alone(spec, &args, caller) {
                 blocking::run(&self.node, spec, &args, caller, &mut asker, &mut self.output).await;
@@ -91,8 +98,9 @@ impl Connection {
             biased;
             () = run => false,
             () = is_left, if waits => true,
-            () = client.killed() => true,
+            () = is_killed => true,
         };
+        client.end_wait();
         if meanwhile.bytes > 0 {
             stats.add_own(Counter::BytesOut, meanwhile.bytes as u64);
             track::after_messages(&self.node, spec, &args, &self.session, client);
@@ -139,10 +147,11 @@ async fn until_closed(socket: &mut Socket) {
 }
 
 impl Meanwhile {
-    /// Writes messages as they come, until the other side has closed. Safe to cancel, if [`Self::finish`] follows.
+    /// Writes messages as they come, until the other side has closed or the client is killed. Safe to cancel, if
+    /// [`Self::finish`] follows.
     async fn pass_on(&mut self, socket: &mut Socket, client: &Client) {
         let mut is_written = true;
-        loop {
+        while !client.is_killed() {
             tokio::select! {
                 biased;
                 () = until_closed(socket) => return,
