@@ -11,6 +11,8 @@ use bytes::{Bytes, BytesMut};
 /// A string of at least so many bytes is held, a shorter one is copied as a rule, bytes: copying it takes some ten
 /// microseconds, as long as what the parting costs.
 pub const HELD_BYTES_MIN: usize = 64 << 10;
+/// The same for one that mostly goes straight to a socket.
+pub const SHARED_BYTES_MIN: usize = 12 << 10;
 /// Bytes at the front of a long reply that are copied, so that it can be looked at: more than its headers have.
 const HEAD_BYTES: usize = 64;
 
@@ -80,6 +82,13 @@ impl Rope {
         self.bytes.len() + self.held.total
     }
 
+    /// The same without strings of [`HELD_BYTES_MIN`] or more; O(N) with N strings.
+    #[must_use]
+    pub fn short_bytes(&self) -> usize {
+        let lengths = self.held.strings.iter().map(|(_, string)| string.len());
+        self.bytes.len() + lengths.filter(|&length| length < HELD_BYTES_MIN).sum::<usize>()
+    }
+
     /// No bytes at all.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -116,7 +125,12 @@ impl Rope {
 
     /// Appends a string, held if it is long.
     pub fn push(&mut self, string: Bytes) {
-        if string.len() >= HELD_BYTES_MIN {
+        self.push_held_from(HELD_BYTES_MIN, string);
+    }
+
+    /// The same, held from `least` bytes on.
+    pub fn push_held_from(&mut self, least: usize, string: Bytes) {
+        if string.len() >= least {
             self.held.push(self.bytes.len(), string);
         } else {
             self.bytes.extend_from_slice(&string);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::{Args, ReplyWriter};
-use korum_protocol::rope::HELD_BYTES_MIN;
+use korum_protocol::rope::{HELD_BYTES_MIN, SHARED_BYTES_MIN};
 
 use crate::env::random::Random;
 use crate::replication::effect::{Effect, Effects, Reach};
@@ -204,7 +204,7 @@ impl<'a> Call<'a> {
     /// Sets a key.
     fn put(&mut self, place: Place<'_>, value: ValueRef<'_>, deadline_ms: Option<u64>) {
         if let ValueRef::String(StringRef::Bytes(bytes)) = value
-            && bytes.len() >= HELD_BYTES_MIN
+            && self.is_held(bytes.len())
         {
             let value = Value::String(StringValue::Bytes(self.source.keep(bytes)));
             return self.put_value(place, value, deadline_ms);
@@ -213,6 +213,13 @@ impl<'a> Call<'a> {
         self.keyspace.tick(seconds(self.now_ms));
         self.keyspace.put(place, value, deadline_ms, self.effects.garbage_mut());
         self.effects.set(place, value, deadline_ms);
+    }
+
+    /// Does the effect that sets a string of so many bytes share it with the store? Of one that is not long only a command's
+    /// first does: a script could replace it thousands of times, and what effects hold does not count as theirs.
+    fn is_held(&self, bytes: usize) -> bool {
+        let is_first = || self.effects.is_recording() && self.effects.count() == 0;
+        bytes >= SHARED_BYTES_MIN && (bytes >= HELD_BYTES_MIN || is_first())
     }
 
     /// May a key be set to this collection as a whole? Its copies get it in one message.
@@ -229,7 +236,7 @@ impl<'a> Call<'a> {
     fn put_value(&mut self, place: Place<'_>, mut value: Value, deadline_ms: Option<u64>) {
         self.notify_new(place);
         let shared = match &mut value {
-            Value::String(string) if string.as_ref().len() >= HELD_BYTES_MIN => string.share(),
+            Value::String(string) if self.is_held(string.as_ref().len()) => string.share(),
             _ => None,
         };
         match shared {

@@ -51,7 +51,7 @@ const BATCH_COMMANDS: usize = 1024;
 const FIRST_BATCH_COMMANDS: usize = 64;
 /// What the replies of one batch may take, wherever they come from, as far as the batch before tells.
 const BATCH_OUTPUT_BYTES: usize = 16 << 20;
-/// The same of what is copied: all of that at once, when they are put together.
+/// The same of short strings, which are copied, or count as if they were: all of that at once, when they are put together.
 const BATCH_COPIED_BYTES: usize = 2 << 20;
 /// How long a new client waits for a map that knows this run of the node, and how often it looks.
 const USERS_WAIT: Duration = Duration::from_millis(300);
@@ -348,7 +348,7 @@ impl Connection {
     /// How many commands the next batch may have: twice as many as the last, unless their replies were large.
     fn pace(&mut self) {
         let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);
-        let copied = fitting(BATCH_COPIED_BYTES, self.output.copied().len());
+        let copied = fitting(BATCH_COPIED_BYTES, self.output.short_bytes());
         let fitting = fitting(BATCH_OUTPUT_BYTES, self.output.len()).min(copied);
         self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
     }

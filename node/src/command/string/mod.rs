@@ -4,7 +4,7 @@
 //! Next: `number` counts, `range` works on parts, `lcs` compares.
 
 use korum_protocol::resp::ReplyWriter;
-use korum_protocol::rope::HELD_BYTES_MIN;
+use korum_protocol::rope::{HELD_BYTES_MIN, SHARED_BYTES_MIN};
 
 use super::args::{integer, invalid_expire, is, wrong_number};
 use super::{Call, SYNTAX_ERROR, Stop, reply_long_string, reply_string};
@@ -24,9 +24,6 @@ mod tests;
 pub use lcs::lcs;
 pub use number::{decr, decrby, incr, incrby, incrbyfloat};
 pub use range::{append, getrange, setrange, strlen, substr};
-
-/// From so many bytes on a string goes from the store to the socket without a copy: that takes longer than sharing it.
-const UNCOPIED_BYTES_MIN: usize = 12 << 10;
 
 /// When a key is to end, as an option says it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -129,7 +126,7 @@ fn reply_get(call: &mut Call<'_>) -> Result<(), Stop> {
 #[inline]
 fn reply_stored(reply: &mut ReplyWriter<'_>, entry: EntryRef<'_>, string: StringRef<'_>) -> bool {
     match string.len() {
-        UNCOPIED_BYTES_MIN.. if let Some(shared) = entry.shareable() => reply.bulk_shared(shared),
+        SHARED_BYTES_MIN.. if let Some(shared) = entry.shareable() => reply.bulk_shared(shared),
         HELD_BYTES_MIN.. => return false,
         _ => reply_string(reply, string),
     }

@@ -4,7 +4,7 @@
 //! Not here: who waits for them (`forward`), who sends them (`serve`).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
+use korum_protocol::rope::{HELD_BYTES_MIN, Rope, SHARED_BYTES_MIN};
 use smallvec::{SmallVec, smallvec};
 
 use super::FRAME_BYTES;
@@ -64,7 +64,8 @@ impl Answers {
         let next = || {
             let (status, length) = take_head(&mut body)?;
             let mut reply = Rope::new();
-            reply.push(body.split_to(length));
+            let least = if body.starts_with(b"$") { SHARED_BYTES_MIN } else { HELD_BYTES_MIN };
+            reply.push_held_from(least, body.split_to(length));
             Some(Answer::of(status, reply.with_head()))
         };
         Some(std::iter::from_fn(next).collect())

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use korum_protocol::peer::frame::{self, FrameError, HEADER_BYTES, Header};
 use korum_protocol::peer::piece::{Assembly, Begun, PIECE};
 use tokio::io::AsyncReadExt;
@@ -18,6 +18,8 @@ use crate::net::socket::{IoSlices, ReadHalf, Socket, WriteHalf};
 
 /// Bytes asked from the socket at once: several hundred small effects, and small enough for every link.
 const READ_BYTES: usize = 64 << 10;
+/// The least room for a read; also what is read beyond a long frame.
+const AHEAD_BYTES: usize = 4 << 10;
 /// Written at once when the buffer holds so many bytes.
 const WRITE_BYTES: usize = 64 << 10;
 /// A body of so many bytes goes to the socket without being copied into the buffer.
@@ -96,10 +98,13 @@ impl FrameReader {
             let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
         }
         // A long body gets its whole room once, so that it is never copied from buffer to buffer.
-        if self.buffer.capacity() - self.buffer.len() < missing.max(READ_BYTES / 16) {
-            self.buffer.reserve(missing.max(READ_BYTES));
+        if self.buffer.capacity() - self.buffer.len() < missing.max(AHEAD_BYTES) {
+            self.buffer.reserve(READ_BYTES.max(missing + AHEAD_BYTES));
         }
-        let count = self.socket.read_buf(&mut self.buffer).await?;
+        // What has come of the next one is copied when that gets its room.
+        let is_long = self.header.is_some_and(|header| header.length >= READ_BYTES);
+        let most = if is_long { missing + AHEAD_BYTES } else { READ_BYTES };
+        let count = self.socket.read_buf(&mut (&mut self.buffer).limit(most)).await?;
         if count == 0 {
             let between = self.header.is_none() && self.buffer.is_empty() && self.assembly.is_empty();
             return if between { Ok(false) } else { Err(PeerError::Truncated) };

@@ -154,7 +154,15 @@ impl Effects {
     #[inline]
     pub fn end(&mut self) {
         if self.rope.len() > KEPT_BYTES || self.items.len() > KEPT_ITEMS {
-            (self.items, self.series) = (SmallVec::new(), None);
+            self.let_go();
+        }
+    }
+
+    fn let_go(&mut self) {
+        (self.items, self.series) = (SmallVec::new(), None);
+        if self.rope.copied().len() <= KEPT_BYTES && self.rope.len() <= MANY_BYTES {
+            self.rope.clear();
+        } else {
             self.garbage.absorb(&mut std::mem::take(&mut self.rope).take_pieces().into_iter().collect());
         }
     }

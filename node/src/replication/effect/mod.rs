@@ -23,7 +23,7 @@
 //! New types of values get new type bytes; a node that meets one it does not know refuses the frame.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use korum_protocol::rope::Rope;
+use korum_protocol::rope::{Rope, SHARED_BYTES_MIN};
 
 use crate::store::picks::Picks;
 use crate::store::position::{HashPosition, HashRange};
@@ -330,7 +330,7 @@ impl<'a> Effect<'a> {
     pub fn encode_held(key: &[u8], string: Bytes, deadline_ms: Option<u64>, out: &mut Rope) {
         put_key(out.copied_mut(), if deadline_ms.is_some() { SET_UNTIL } else { SET }, key);
         codec::put_string_head(out.copied_mut(), string.len());
-        out.push(string);
+        out.push_held_from(SHARED_BYTES_MIN, string);
         if let Some(deadline) = deadline_ms {
             put_varint(out.copied_mut(), deadline);
         }
