@@ -31,6 +31,7 @@ use crate::config::live::Live;
 use crate::dispatch::blocking::booths::Booths;
 use crate::dispatch::blocking::lookouts::Lookouts;
 use crate::dispatch::blocking::park::Gauge;
+use crate::dispatch::copy_reads::CopyReads;
 use crate::env::random::random;
 use crate::env::{Clock, Tick};
 use crate::executor::{Executor, worker_number};
@@ -84,6 +85,8 @@ pub struct Node {
     pub booths: Booths,
     /// Which of them watch for others.
     pub lookouts: Lookouts,
+    /// What was read at its copies, until their primaries are told.
+    pub copy_reads: CopyReads,
     /// Its settings.
     pub live: Live,
     /// What is counted.
@@ -160,6 +163,7 @@ impl Node {
             parked: Arc::default(),
             booths: Booths::default(),
             lookouts: Lookouts::default(),
+            copy_reads: CopyReads::new(usize::from(config.limits.threads)),
             live,
             slowlog: SlowLog::default(),
             latency: Latency::default(),

@@ -23,7 +23,7 @@ use crate::cluster::liveness::Why;
 use crate::cluster::{Callbacks, Cluster, Legacy, Recall, StartError};
 use crate::config::Config;
 use crate::dispatch::blocking::tend;
-use crate::dispatch::{functions, track};
+use crate::dispatch::{copy_reads, functions, track};
 use crate::env::Clock;
 use crate::executor::{Executor, blocking, lock, worker_number};
 use crate::net::connection::round;
@@ -183,6 +183,7 @@ async fn live(
     executor.spawn(expire::run(Arc::clone(&node)));
     executor.spawn_aside(tend::run(Arc::clone(&node)));
     tasks.spawn(track::guard(Arc::clone(&node)));
+    tasks.spawn(copy_reads::tell(Arc::clone(&node)));
     tasks.spawn(functions::keep(Arc::clone(&node)));
     tasks.spawn(sample_stats(Arc::clone(&node)));
     tasks.spawn(service::watch(Arc::clone(&node)));

@@ -162,3 +162,19 @@ fn caching_holds_for_all_keys_of_a_command_that_runs_in_slices() {
     assert_eq!(ask(&mut cache.connection, &format!("MGET{keys}")).items().len(), 2000);
     assert_eq!(cluster.figure("tracking_total_keys"), 2000);
 }
+
+#[test]
+fn who_may_read_copies_keeps_what_a_primary_has_answered() {
+    let cluster = Cluster::start(2);
+    let mut port = cluster.cluster_port(0);
+    let (own, copied): (Vec<_>, Vec<_>) = (0..40)
+        .map(|number| format!("key:{number}"))
+        .partition(|key| ask(&mut port, &format!("SET {key} old")).is_ok());
+    assert!(ask(&mut port, "READONLY").is_ok());
+    let mut cache = Cache::new(port, "");
+    keep_all(&mut cache, &own);
+    cache.get(&copied[0]);
+    assert!(!cache.kept.contains_key(&copied[0]));
+    assert!(ask(&mut cluster.client(1), &format!("SET {} new", own[0])).is_ok());
+    wait_for(&mut cache, &own[0], "new");
+}

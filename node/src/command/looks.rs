@@ -5,11 +5,12 @@
 //! Not here: the looking (`store::keyspace`).
 
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
+use smallvec::SmallVec;
 
 use crate::admin::command_stats::CommandStats;
 use crate::replication::effect::Effects;
 use crate::store::keyspace::{Keyspace, Place};
-use crate::store::{Classes, EntryRef};
+use crate::store::{Classes, EntryRef, HashPosition};
 
 /// Counts what commands look up; lives as long as a batch of them.
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub struct Looks {
     pub marks_access: bool,
     /// `OBJECT FREQ` may tell of these.
     pub tells_frequency: bool,
+    /// Where keys were read for the first time in this second, if somebody wants to know.
+    pub first_reads: Option<SmallVec<[HashPosition; 2]>>,
 }
 
 impl Default for Looks {
@@ -34,6 +37,7 @@ impl Default for Looks {
             parts: Vec::new(),
             marks_access: true,
             tells_frequency: false,
+            first_reads: None,
         }
     }
 }
@@ -61,6 +65,11 @@ impl Looks {
         effects: &mut Effects,
     ) -> Option<EntryRef<'k>> {
         let entry = if self.marks_access {
+            if let Some(first_reads) = &mut self.first_reads
+                && keyspace.is_unread(place, now_ms)
+            {
+                first_reads.push(place.position);
+            }
             keyspace.read(place, now_ms, effects)
         } else {
             keyspace.look(place, now_ms, effects)

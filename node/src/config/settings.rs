@@ -220,7 +220,7 @@ settings! {
     cluster.replica_timeout "replica-timeout" One live (duration(50, HOUR)) "Drop a replica that does not acknowledge for this long";
     cluster.consistency "consistency" One live (one_of(CONSISTENCY)) "Answer writes when all copies have them (strong) or the primary alone (async)";
     cluster.cross_slot_transactions "cross-slot-transactions" Switch live (yes_no) "Run a MULTI whose keys are in several slots as one atomic unit for each slot";
-    cluster.topology_replicas "topology-replicas" Switch live (yes_no) "List replicas in CLUSTER SLOTS, SHARDS and NODES";
+    cluster.topology_replicas "topology-replicas" Switch live (yes_no) "List replicas in CLUSTER SLOTS and SHARDS";
 
     timing.heartbeat "heartbeat" One (duration(5, HOUR)) "Distance of heartbeats to the leader";
     timing.lease "lease" One (duration(20, HOUR)) "How long a node may serve after a heartbeat";

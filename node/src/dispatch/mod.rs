@@ -18,6 +18,7 @@
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
 //! `publish`, and scripts wait for `receipts` of theirs; new values of settings take effect in `settings`.
 //! Transactions and scripts reach their partitions as requests of the node's `own`; a blocking pop and `WATCH` are tried `at_once`.
+//! Primaries hear of `copy_reads`, so that they do not evict those keys.
 
 pub mod caller;
 pub mod admit;
@@ -51,6 +52,7 @@ pub mod transaction;
 pub mod at_once;
 pub mod publish;
 pub mod track;
+pub mod copy_reads;
 pub mod scripts;
 pub mod functions;
 pub mod settings;

@@ -169,11 +169,14 @@ impl Batch {
         }
         self.effort += time;
         self.means.looks.prepare(spec, caller.marks_access);
+        self.means.looks.first_reads = node.may_evict().then(Default::default);
         let (effects, reply) =
             (&mut Effects::read_only(), ReplyWriter::holding(&mut self.out, caller.version));
         let mut call = self.means.call(node, *args, &names, &mut partition.keyspace, effects, reply);
         call.allowance = allowance_of(node, spec, args);
         execute::run(spec.id, &mut call);
+        drop(partition);
+        node.copy_reads.note(id, &self.means.looks.first_reads.take().unwrap_or_default());
         true
     }
 }

@@ -18,8 +18,9 @@ use std::time::Duration;
 
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
 use korum_protocol::id::NodeId;
+use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Args;
-use korum_protocol::resp::reply::encode_header;
+use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
@@ -42,14 +43,9 @@ fn terms(node: &Node) -> Terms {
     Terms { limits: node.live.pubsub_limits(), now: node.clock().now() }
 }
 
-fn request(words: &[&[u8]]) -> Rope {
+pub(super) fn request(words: &[&[u8]]) -> Rope {
     let mut out = Rope::new();
-    encode_header(b'*', words.len(), out.copied_mut());
-    for word in words {
-        encode_header(b'$', word.len(), out.copied_mut());
-        out.extend_from_slice(word);
-        out.extend_from_slice(b"\r\n");
-    }
+    encode_request(words, out.copied_mut());
     out
 }
 
@@ -107,7 +103,7 @@ impl Reader<'_> {
     /// Will this node hear of every later change?
     fn is_sure(&self) -> bool {
         let node = self.node;
-        !self.reads_copies && node.is_leased() && node.clients.tracker.is_sure(&node.view(), node.id())
+        node.is_leased() && node.clients.tracker.is_sure(&node.view(), node.id())
     }
 
     fn note(&self, spec: &CommandSpec, args: &Args<'_>) {
@@ -117,12 +113,18 @@ impl Reader<'_> {
             bytes: node.config().limits.beside_keys_bytes(),
         };
         let keys = keys.map(|at| &args[at]);
-        node.clients.tracker.reads(self.client, keys, self.is_sure(), self.hears_all, bounds, &terms(node));
+        // A copy may answer with a value whose change was told already.
+        let is_own = |key| {
+            let view = node.view_guard();
+            view.row(view.partition_of_slot(slot_of(key))).primary == Some(node.id())
+        };
+        let is_sure = self.is_sure() && (!self.reads_copies || keys.clone().all(is_own));
+        node.clients.tracker.reads(self.client, keys, is_sure, self.hears_all, bounds, &terms(node));
     }
 
     /// Nobody knows which keys: unless it hears of all, everything is outdated behind the reply.
     fn note_unknown(&self) {
-        if !(self.hears_all && self.is_sure()) {
+        if self.reads_copies || !(self.hears_all && self.is_sure()) {
             self.node.clients.tracker.outdated(self.client, None, &terms(self.node));
         }
     }

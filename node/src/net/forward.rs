@@ -51,6 +51,7 @@ use crate::dispatch::{publish, track};
 use crate::env::random::random;
 use crate::env::{Clock, Tick};
 use crate::node::Node;
+use crate::store::limit::Passing;
 
 pub use answers::{Answer, Answers};
 pub use glance::Glance;
@@ -171,6 +172,13 @@ impl Forwards {
         }
     }
 
+    /// The same for advice that peers know `since` a version. It is dropped where much waits already.
+    pub fn advise(&self, peer: NodeId, since: u8, request: Rope) {
+        if let Some(channel) = self.channel(peer).filter(|channel| channel.version >= since) {
+            channel.advise(request);
+        }
+    }
+
     /// Asks all peers that are connected for an answer once they have taken what was told to them so far; never waits.
     #[must_use]
     pub fn receipts(&self) -> Vec<Pending> {
@@ -211,7 +219,7 @@ pub async fn keep_forward(node: Arc<Node>, peer: NodeId, incarnation: Incarnatio
                 publish::tell_events(&node, Some(peer));
                 track::greet(&node, peer);
                 node.notify_changed();
-                let mut replies = std::pin::pin!(read_replies(&channel, &mut reader));
+                let mut replies = std::pin::pin!(read_replies(&node, &channel, &mut reader));
                 let has_ended = tokio::select! {
                     _ = write_requests(&node, &channel, &mut writer) => false,
                     _ = &mut replies => true,
@@ -299,8 +307,13 @@ async fn write_piece(
     Ok(count > 0)
 }
 
-async fn read_replies(channel: &Channel, reader: &mut FrameReader) -> Result<(), String> {
-    while let Some(frame) = reader.read().await.map_err(|error| error.to_string())? {
+async fn read_replies(node: &Node, channel: &Channel, reader: &mut FrameReader) -> Result<(), String> {
+    let mut passing = Passing::new(node);
+    loop {
+        let Some(frame) = reader.buffered().map_err(|error| error.to_string())? else {
+            passing.set(reader.begun().map(|begun| begun.front.len()).sum());
+            if reader.fill().await.map_err(|error| error.to_string())? { continue } else { break }
+        };
         if frame.kind == GOODBYE {
             channel.hand_back();
             return Ok(());

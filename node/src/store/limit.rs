@@ -4,7 +4,7 @@
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
 //! node (`here`) and on those that have copies (`peers`), values on their way (`coming`, `booking`) and copies of them (`scratch`),
 //! who gives how much (`shares`), making it (`evictor`), which keys go (`evict`, `pins`), writes that bring more than they tell
-//! (`surplus`, `leeway`, `stretch`), what counts beside data (`overhead`).
+//! (`surplus`, `leeway`, `stretch`), what counts beside data (`overhead`), and what does not (`passing`, `shedding`).
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
 //! copies of says so to their primaries (`tell`), and they evict for it.
@@ -18,11 +18,13 @@ mod here;
 mod leeway;
 mod overhead;
 mod pages;
+mod passing;
 mod peers;
 mod pins;
 mod ration;
 mod scratch;
 mod shares;
+mod shedding;
 mod stretch;
 mod surplus;
 mod swell;
@@ -50,6 +52,7 @@ use self::here::Here;
 pub use self::leeway::{Denied, Leeway, Want};
 use self::overhead::Overhead;
 pub use self::pages::choose_pages;
+pub use self::passing::Passing;
 use self::peers::Peers;
 pub use self::peers::room_for_copy;
 pub use self::pins::Pin;
@@ -98,8 +101,8 @@ pub struct Limit {
     peak: AtomicU64,
     /// Bytes of long values that are [on their way](Coming).
     coming: AtomicU64,
-    /// Bytes that have come of those from other nodes.
-    arrived: AtomicU64,
+    /// Bytes that have come of those from other nodes, and those of answers that are [`Passing`].
+    in_transit: AtomicU64,
     brim: Brim,
     bookings: Bookings,
     scratches: Scratches,
@@ -163,7 +166,7 @@ impl Limit {
             is_gathering: AtomicBool::new(false),
             peak: AtomicU64::new(0),
             coming: AtomicU64::new(0),
-            arrived: AtomicU64::new(0),
+            in_transit: AtomicU64::new(0),
             brim: Brim::default(),
             bookings: Bookings::default(),
             scratches: Scratches::default(),
@@ -235,6 +238,12 @@ impl Node {
         };
         let bytes = (used + coming + more as u64).saturating_sub(limit);
         (bytes > 0).then_some(Excess { bytes, limit })
+    }
+
+    /// Do keys go when it is full?
+    #[must_use]
+    pub fn may_evict(&self) -> bool {
+        self.live.maxmemory() > 0 && self.policy().is_some()
     }
 
     /// May keys have to go for a long value that is on its way?

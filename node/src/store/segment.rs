@@ -460,11 +460,16 @@ impl Segment {
         (end, looked)
     }
 
-    /// Gives heat and access mark to the entry at a position, if there is one.
-    pub(super) fn set_heat(&mut self, seed: u64, position: HashPosition, heat: Heat, access: u32) {
+    /// The bucket of an entry at a position.
+    pub(super) fn bucket_at(&self, seed: u64, position: HashPosition) -> Option<usize> {
         let is_there =
             |reference: Reference| HashPosition::of(seed, self.at(reference.offset()).key()) == position;
-        if let Some(bucket) = self.index.find(position.table_hash(), is_there) {
+        self.index.find(position.table_hash(), is_there)
+    }
+
+    /// Gives heat and access mark to the entry at a position, if there is one.
+    pub(super) fn set_heat(&mut self, seed: u64, position: HashPosition, heat: Heat, access: u32) {
+        if let Some(bucket) = self.bucket_at(seed, position) {
             let entry = self.arena.at_mut(self.reference(bucket).offset());
             entry::set_heat(entry, heat);
             entry::set_access(entry, access);

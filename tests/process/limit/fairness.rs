@@ -1,6 +1,7 @@
 //! Whose keys go while nobody writes, and whether any do.
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::resp::Connection;
 use korum_tests::harness::{alone, wait};
 
 use super::{fill, uses_less};
@@ -33,4 +34,19 @@ fn the_reply_that_keys_gathers_pushes_none_out() {
     let found = client.call(&format!("KEYS *{}:*", "?".repeat(30))).expect("KEYS").items().len();
     let evicted = client.figure("evicted_keys");
     assert!(found > 39_000 && evicted < 1000, "{found} were found, {evicted} evicted");
+}
+
+#[test]
+fn under_a_much_lower_limit_no_keys_go_for_the_gaps_that_others_leave() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory-policy", "allkeys-lru"]);
+    let (mut client, limit) = (cluster.client(0), 96 << 20);
+    assert_eq!(fill(&mut client, "k", 250_000, &[]), []);
+    assert!(client.call(&format!("CONFIG SET maxmemory {limit}")).expect("CONFIG").is_ok());
+    wait::so("memory is given back", || client.figure("used_memory_rss") < limit + limit / 20);
+    let keys = |client: &mut Connection| client.call("DBSIZE").expect("DBSIZE").integer().expect("a number");
+    let left = keys(&mut client);
+    assert_eq!(fill(&mut client, "n", 20_000, &[]), []);
+    let fitting = keys(&mut client);
+    assert!(left * 100 > fitting * 94, "{left} were left, and {fitting} fit");
 }

@@ -51,3 +51,30 @@ fn behind_a_move() {
     assert!((0..HOT).filter_map(idle).all(|seconds| seconds < 600), "they have come with the time of day");
     assert_outlast_a_scan(client);
 }
+
+#[test]
+fn where_they_are_read_only_at_a_replica() {
+    let cluster = Cluster::start(2);
+    let client = &mut limited(&cluster, "allkeys-lfu", 2)[0];
+    assert_eq!(fill(client, "hot", HOT, &[]), []);
+    let mut replica = cluster.cluster_port(1);
+    let mut copied = (0..HOT).map(|number| format!("hot:{number}")).collect::<Vec<_>>();
+    copied.retain(|key| replica.call(&format!("EXISTS {key}")).expect("EXISTS").error().is_some());
+    assert!(replica.call("READONLY").expect("READONLY").is_ok());
+    let (read, only_counted) = copied.split_at(copied.len() / 2);
+    let mut is_used =
+        |key: &String| client.call(&format!("OBJECT FREQ {key}")).expect("OBJECT") != Reply::Integer(0);
+    wait::so("the primary knows", || {
+        for (command, keys) in [("EXISTS", only_counted), ("GET", read)] {
+            assert!(
+                keys.iter().all(|key| replica
+                    .call(&format!("{command} {key}"))
+                    .expect("a read")
+                    .error()
+                    .is_none())
+            );
+        }
+        read.iter().all(&mut is_used)
+    });
+    assert!(!only_counted.iter().any(is_used));
+}

@@ -237,6 +237,16 @@ impl Channel {
         self.appended.notify_one();
     }
 
+    /// Tells what may be lost without harm, unless a frame's worth waits already.
+    pub(super) fn advise(&self, request: Rope) {
+        let mut state = self.state();
+        if !state.is_closed && state.short_bytes <= FRAME_BYTES {
+            state.push_told(Unsent::told(request));
+            drop(state);
+            self.appended.notify_one();
+        }
+    }
+
     /// Answers have come to the requests of a batch, from `first` on.
     pub(super) fn take_answers(&self, id: u64, first: usize, answers: Answers) -> Result<(), &'static str> {
         self.state().take(id, first, answers)

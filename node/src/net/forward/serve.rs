@@ -23,12 +23,12 @@ use super::{
 };
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::glance::Glancer;
-use crate::dispatch::{Batch, publish, track};
+use crate::dispatch::{Batch, copy_reads, publish, track};
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
 use crate::store::Source;
-use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet, OUT_OF_MEMORY, Scratch};
+use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet, OUT_OF_MEMORY, Passing, Scratch};
 
 /// Batches that one peer may have waiting here for acknowledgements.
 const WAITING_MAX: usize = 4096;
@@ -212,9 +212,10 @@ async fn write_replies(
     writer: &mut FrameWriter,
 ) -> Result<(), String> {
     let text = |error: PeerError| error.to_string();
-    let mut large = Cutter::new(STREAMS_MAX);
+    let (mut large, mut passing) = (Cutter::new(STREAMS_MAX), Passing::new(node));
     loop {
         if large.is_empty() {
+            passing.set(0);
             let Some(body) = outgoing.recv().await else {
                 writer.write_parts(GOODBYE, &[]).await.map_err(text)?;
                 return writer.flush().await.map_err(text);
@@ -226,6 +227,7 @@ async fn write_replies(
         {
             write_or_add(REPLIES, &[], body, writer, &mut large).await.map_err(text)?;
         }
+        passing.set(large.own_bytes());
         write_piece(node, writer, &mut large).await.map_err(text)?;
     }
 }
@@ -240,7 +242,10 @@ fn run_told(node: &Node, peer: NodeId, number: u64, body: &Bytes) -> Result<(), 
             return Err("malformed requests".into());
         };
         let args = parser.args(&body[start..start + consumed]);
-        if !publish::take_told(node, &args, &source) && !track::take_told(node, peer, number, &args) {
+        if !publish::take_told(node, &args, &source)
+            && !track::take_told(node, peer, number, &args)
+            && !copy_reads::take_told(node, &args)
+        {
             return Err("a request that cannot be told".into());
         }
         start += consumed;

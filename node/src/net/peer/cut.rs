@@ -19,6 +19,8 @@ struct Cut {
     stream: u8,
     pieces: VecDeque<Bytes>,
     total: usize,
+    /// Bytes of it that nobody else held when it was added.
+    own: usize,
     offset: usize,
     /// What was written, until the last of it was: dropping a large buffer takes long.
     written: Vec<Bytes>,
@@ -30,9 +32,10 @@ struct Cut {
 /// gets a piece in its turn, so that a short one does not wait for the end of a long one.
 pub struct Cutter {
     streams: usize,
-    waiting: VecDeque<(u8, VecDeque<Bytes>, usize)>,
+    waiting: VecDeque<Cut>,
     under_way: VecDeque<Cut>,
     pending: usize,
+    own: usize,
 }
 
 impl Cutter {
@@ -40,7 +43,7 @@ impl Cutter {
     #[must_use]
     pub fn new(streams: usize) -> Self {
         debug_assert!((1..=STREAMS_MAX).contains(&streams));
-        Self { streams, waiting: VecDeque::new(), under_way: VecDeque::new(), pending: 0 }
+        Self { streams, waiting: VecDeque::new(), under_way: VecDeque::new(), pending: 0, own: 0 }
     }
 
     /// Nothing is left to write.
@@ -58,7 +61,7 @@ impl Cutter {
     /// A frame of this kind is still to be written, or the rest of one.
     #[must_use]
     pub fn holds(&self, kind: u8) -> bool {
-        self.under_way.iter().any(|cut| cut.kind == kind) || self.waiting.iter().any(|it| it.0 == kind)
+        self.under_way.iter().chain(&self.waiting).any(|cut| cut.kind == kind)
     }
 
     /// Bytes not written yet.
@@ -67,26 +70,34 @@ impl Cutter {
         self.pending
     }
 
+    /// Bytes of unfinished frames that are not shared with the store, or with anything else.
+    #[must_use]
+    pub fn own_bytes(&self) -> usize {
+        self.own
+    }
+
     /// Adds a frame; its body lies in `pieces`.
     pub fn add(&mut self, kind: u8, pieces: VecDeque<Bytes>) {
         let total = pieces.iter().map(Bytes::len).sum();
         self.pending += total;
-        self.waiting.push_back((kind, pieces, total));
+        let own = pieces.iter().filter(|piece| piece.is_unique()).map(Bytes::len).sum();
+        self.own += own;
+        self.waiting.push_back(Cut { kind, stream: 0, pieces, total, own, offset: 0, written: Vec::new() });
     }
 
     fn begin(&mut self) {
         while self.under_way.len() < self.streams
-            && let Some(&(_, _, total)) = self.waiting.front()
+            && let Some(&Cut { total, .. }) = self.waiting.front()
         {
             let taken: usize = self.under_way.iter().map(|cut| cut.total).sum();
             if !self.under_way.is_empty() && taken + total > DATA_FRAME_BYTES_MAX {
                 return;
             }
-            let Some((kind, pieces, total)) = self.waiting.pop_front() else { return };
+            let Some(cut) = self.waiting.pop_front() else { return };
             let is_free = |stream: &u8| self.under_way.iter().all(|cut| cut.stream != *stream);
             let stream =
                 (0..STREAMS_MAX as u8).find(is_free).expect("fewer are under way than there are streams");
-            self.under_way.push_back(Cut { kind, stream, pieces, total, offset: 0, written: Vec::new() });
+            self.under_way.push_back(Cut { stream, ..cut });
         }
     }
 
@@ -105,6 +116,7 @@ impl Cutter {
             self.under_way.push_back(cut);
             return Ok((count, Garbage::default()));
         }
+        self.own -= cut.own;
         Ok((count, cut.written.into_iter().collect()))
     }
 }

@@ -1,7 +1,8 @@
-//! What a primary tells its copies of how often keys were used.
+//! What a primary and its copies tell each other of how often keys were used.
 //!
 //! For: a node that takes a partition over. It has seen no read, so the keys that were read most would be its oldest, and go first.
-//! Not here: sending it (`replication::primary`, `feed`). It is advice: a copy is whole without it.
+//! The same holds for a primary whose clients read at its copies.
+//! Not here: sending it (`replication::primary`, `feed`, `dispatch::copy_reads`). It is advice: a copy is whole without it.
 //!
 //! ```text
 //! report = (position in hash order 6 | heat 1) …
@@ -10,7 +11,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 
 use super::Heat;
-use crate::store::keyspace::Keyspace;
+use crate::store::keyspace::{Keyspace, Place, seconds};
 use crate::store::position::{HashPosition, HashRange, PLACE_BYTES};
 
 /// Adds a key to a report.
@@ -20,6 +21,24 @@ pub(super) fn put(report: &mut BytesMut, position: HashPosition, heat: Heat) {
 }
 
 impl Keyspace {
+    /// Is the key there, and was not used in this second?
+    #[must_use]
+    #[cold]
+    pub fn is_unread(&self, place: Place<'_>, now_ms: u64) -> bool {
+        let entry = self.table.find(place.position, place.key).map(|slot| self.table.get(slot));
+        entry.is_some_and(|entry| !entry.was_used() || entry.idle_seconds(seconds(now_ms)) > 0)
+    }
+
+    /// Counts a read at a copy for the key at this position, if there is one.
+    pub fn adopt_read(&mut self, position: HashPosition, now_ms: u64) {
+        let seed = self.table.seed();
+        if let Some(segment) = self.table.segment_mut(position)
+            && let Some(bucket) = segment.bucket_at(seed, position)
+        {
+            segment.touch(bucket, seconds(now_ms));
+        }
+    }
+
     /// Reports the keys of a chunk's `range` that were used at all.
     pub fn report_uses(&self, range: HashRange, report: &mut BytesMut) {
         let Some((_, segment)) = self.table.segment(range.from) else { return };

@@ -93,8 +93,7 @@ impl Brim {
         let (data, limit) = (node.store().counted_bytes(), node.live.maxmemory());
         let taken = node.limit.overhead.used(data, limit) + resident;
         let explained = node.limit.overhead.used(data, 0) + self.excused.load(Relaxed);
-        let may_wait = limit > 0 && node.policy().is_some();
-        if may_wait { taken.saturating_sub(explained).saturating_sub(limit) } else { 0 }
+        if node.may_evict() { taken.saturating_sub(explained).saturating_sub(limit) } else { 0 }
     }
 
     fn note_over(&self, by_inlet: [u64; 3], limit: u64, now: Tick) {

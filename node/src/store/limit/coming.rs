@@ -125,7 +125,7 @@ impl Arrivals {
             return false;
         }
         let (_, come) = std::mem::replace(&mut self.seen, seen);
-        self.coming.node.limit.arrived.fetch_add((seen.1 as u64).wrapping_sub(come as u64), Relaxed);
+        self.coming.node.limit.in_transit.fetch_add((seen.1 as u64).wrapping_sub(come as u64), Relaxed);
         self.heard = Instant::now();
         self.coming.set(seen.0)
     }

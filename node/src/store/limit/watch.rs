@@ -17,6 +17,7 @@ use super::again::Again;
 use super::overhead::DATA_MIN;
 use super::pages::LargePages;
 use super::shares::Shares;
+use super::shedding::Shedding;
 use crate::admin::process;
 use crate::env::Tick;
 use crate::net::hoard::Hoard;
@@ -55,6 +56,7 @@ pub(super) struct Watch {
     /// What is resident beside long allocations, bytes.
     beside_long: u64,
     losses: VecDeque<u64>,
+    shedding: Option<Shedding>,
     tidy: Again,
     pages: LargePages,
     weighed: Tick,
@@ -98,6 +100,7 @@ impl Watch {
             held: 0,
             beside_long: 0,
             losses: VecDeque::new(),
+            shedding: None,
             tidy: Again::new(now),
             pages: LargePages::default(),
             weighed: Tick::default(),
@@ -109,11 +112,14 @@ impl Watch {
     /// A look; returns how long it is to the next.
     pub(super) fn look(&mut self, node: &Node, now: Tick) -> Duration {
         let (resident, limit) = (process::resident_bytes(), node.live.maxmemory());
+        let (data, is_pressing) =
+            (node.store().counted_bytes(), node.excess(0).is_some_and(Excess::is_pressing));
         if std::mem::replace(&mut self.limit, limit) != limit {
             warn_if_too_small(node, limit);
+            self.shedding = is_pressing.then(|| Shedding::begin(data, now));
         }
-        let taken = resident.saturating_sub(self.held)
-            + node.limit.overhead.reserved(node.store().counted_bytes(), limit);
+        self.shedding.take_if(|shedding| shedding.is_over(data, is_pressing, now));
+        let taken = resident.saturating_sub(self.held) + node.limit.overhead.reserved(data, limit);
         node.limit.brim.note(node, resident, now);
         node.limit.swell.note(taken, limit, now);
         if node.limit.ration.renew(taken, limit, now) {
@@ -140,10 +146,10 @@ impl Watch {
         let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
         node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
-        let buffers = (self.held + node.limit.arrived.load(Relaxed)).min(unexplained);
+        let buffers = (self.held + node.limit.in_transit.load(Relaxed)).min(unexplained);
         // Moving short allocations does nothing about what is kept for long ones.
         node.limit.overhead.note_waste((resident - buffers).saturating_sub(allocator::kept_bytes()), data);
-        if buffers <= data.max(DATA_MIN) / HELD_PART {
+        if self.shedding.is_none() && buffers <= data.max(DATA_MIN) / HELD_PART {
             node.limit.overhead.learn(resident - buffers, data, &mut self.losses);
         }
         let limit = node.live.maxmemory();
