@@ -232,4 +232,7 @@ fn large_collections_come_back_under_a_limit_that_has_little_room_beside_them() 
     let _ = answers(&mut client, &[&format!("CONFIG SET maxmemory {}", used + (24 << 20))]);
     assert_done(&korum(&cluster, &["restore", "--replace"], &backup));
     assert!(answers(&mut client, &reads) == expected);
+    let _ = answers(&mut client, &["CONFIG SET maxmemory 1gb", "ACL SETUSER default -@transaction"]);
+    assert_done(&korum(&cluster, &["restore", "--replace"], &backup));
+    assert!(answers(&mut client, &reads) == expected, "without transactions they go whole");
 }

@@ -63,7 +63,7 @@ pub async fn run(
     let progress = Arc::new(Progress::default());
     let shown = progress.show("restored", Some(summary.keys), None);
     let (mut tasks, has_failed) = (JoinSet::new(), Arc::new(AtomicBool::new(false)));
-    let large = Arc::new(LargeValues { whole: Whole::of(&cluster).await, writer: Mutex::default() });
+    let large = Arc::new(LargeValues { whole: Whole::of(&mut cluster).await, writer: Mutex::default() });
     for (number, (name, _)) in summary.files.iter().enumerate() {
         let (doors, has_failed) = (Arc::clone(&doors), Arc::clone(&has_failed));
         let door = Door { access: access.clone(), doors, turn: number, node: None, has_failed };

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::pieces::{Piece, Pieces};
 use super::{GIVE_UP, PAUSE, Stopped, Verdict, Writer, judge, now_ms, repeat};
 use crate::cluster::Cluster;
+use crate::failure::Failure;
 
 /// A large key ends by itself so long after its last piece, ms: a writer that ended early leaves no half of it.
 const UNFINISHED_MS: i64 = 600_000;
@@ -43,8 +44,13 @@ const STEP_BYTES: usize = 256 << 10;
 pub struct Whole(u64);
 
 impl Whole {
-    /// By the lowest memory limit of the nodes that answer.
-    pub async fn of(cluster: &Cluster) -> Self {
+    /// By the lowest memory limit of the nodes that answer. For a user without transactions, which pieces need, there is none.
+    pub async fn of(cluster: &mut Cluster) -> Self {
+        for command in ["MULTI", "EXEC"] {
+            if let Err(Failure::Refused(_)) = cluster.door.call(&[command]).await {
+                return Self(WHOLE_BYTES_MAX);
+            }
+        }
         let loads = cluster.ask_all(&["KORUM", "LOAD"]).await;
         let limits = loads.values().filter_map(|load| load["maxmemory"].as_u64());
         let lowest = limits.filter(|&limit| limit > 0).min().unwrap_or(u64::MAX);

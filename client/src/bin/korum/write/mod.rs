@@ -192,7 +192,7 @@ impl Writer {
     /// # Errors
     /// When no node answers.
     pub async fn connect(access: &Access, Terms { keeps, into }: Terms) -> Result<Self, Failure> {
-        let cluster = Cluster::open(access).await?;
+        let mut cluster = Cluster::open(access).await?;
         // The node that was named may be gone before the client of another database begins.
         let known = access.nodes.iter().cloned().chain(cluster.view.map.nodes.values().map(address));
         let access = &Access { nodes: known.collect(), ..access.clone() };
@@ -200,7 +200,7 @@ impl Writer {
         let builder = builder.request_deadline(GIVE_UP).connect_deadline(access.patience());
         let mut writer = Self {
             evicted_before: cluster.evicted().await,
-            whole: Whole::of(&cluster).await,
+            whole: Whole::of(&mut cluster).await,
             cluster,
             builder,
             keeps,
