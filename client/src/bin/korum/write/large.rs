@@ -89,16 +89,14 @@ impl Writer {
     pub async fn begin_large(&mut self, key: &Key) -> Result<Option<Large>, Stopped> {
         let (keeps, number) = (self.keeps, self.number(key.database)?);
         let (client, _) = self.open(number).await?;
-        let answer = repeat(client, &Args::new().with(("PTTL", &key.name))).await?.map_err(Stopped)?;
-        if !keeps || answer.as_integer() == Some(NOT_THERE) {
-            return Ok(Some(Large {
-                key: key.clone(),
-                client: client.clone(),
-                pieces: Pieces::new(key),
-                until_ms: None,
-            }));
+        let large =
+            Large { key: key.clone(), client: client.clone(), pieces: Pieces::new(key), until_ms: None };
+        if !keeps {
+            return Ok(Some(large));
         }
+        let answer = repeat(client, &Args::new().with(("PTTL", &key.name))).await?.map_err(Stopped)?;
         match answer.as_integer() {
+            Some(NOT_THERE) => return Ok(Some(large)),
             // To keep the half of a value would lose it: it ends soon.
             Some(0..=UNFINISHED_MS) => self.outcome.refuse(
                 &key.name,
