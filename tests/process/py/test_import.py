@@ -241,6 +241,24 @@ class Import(unittest.TestCase):
         self.assertEqual((told["written"], told["refused"]), (0, 1), told)
         self.assertEqual(tight.nodes[0].call("EXISTS", "large"), 0)
 
+    def test_a_large_key_that_has_lost_items_half_way_is_refused(self):
+        chance = random.Random(5)
+        with redis() as (source, saved), Connection(source, timeout=60) as theirs, Connection(self.port) as ours:
+            fill(source, [("SADD", "large", chance.randbytes(10_000)) for _ in range(3 * LARGE // 10_000)])
+            theirs.call("SAVE")
+            pipe = os.path.join(saved, "pipe")
+            os.mkfifo(pipe)
+
+            def feed():
+                with open(os.path.join(saved, "dump.rdb"), "rb") as file, open(pipe, "wb") as out:
+                    out.write(file.read(2 * LARGE))
+                    eventually(30, lambda: self.assertIsNotNone(ours.call("SPOP", "large")))
+                    out.write(file.read())
+
+            threading.Thread(target=feed, daemon=True).start()
+            told = self.run_import(pipe, code=1)["cluster"]
+            self.assertEqual((told["written"], told["refused"], ours.call("EXISTS", "large")), (0, 1, 0), told)
+
     @unittest.skipUnless(shutil.which("openssl"), "openssl is not installed")
     def test_a_server_that_speaks_tls(self):
         directory = tempfile.mkdtemp(prefix="korum-tls-")

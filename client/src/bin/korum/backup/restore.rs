@@ -128,21 +128,25 @@ async fn read_file(
     large: Arc<LargeValues>,
     progress: Arc<Progress>,
 ) -> Result<(), Failure> {
-    let mut reading = Reading::open(&path)?;
+    let (mut reading, mut whole) = (Reading::open(&path)?, Vec::new());
     while let Some(record) = reading.next()? {
         match record {
             Record::Entries(entries) => {
-                let mut whole = Vec::with_capacity(entries.len());
+                let mut has_large = false;
                 for entry in entries {
                     if large.write(&entry, &door).await? {
+                        has_large = true;
                         progress.step(1, entry.bytes());
                     } else {
                         whole.push(entry);
                     }
                 }
-                for part in parts(&whole) {
-                    door.send(&commands(part)).await?;
-                    progress.step(part.len() as u64, part.iter().map(Entry::bytes).sum());
+                // A record has one partition at most, which may be a few keys; and one entry keeps all of its record.
+                if has_large
+                    || whole.len() >= AT_ONCE
+                    || whole.iter().map(Entry::bytes).sum::<u64>() >= AT_ONCE_BYTES as u64
+                {
+                    send_whole(std::mem::take(&mut whole), &mut door, &progress).await?;
                 }
             }
             Record::Functions(codes) => {
@@ -150,6 +154,16 @@ async fn read_file(
                 door.send(&[words.map(Bytes::copy_from_slice).to_vec()]).await?;
             }
         }
+    }
+    send_whole(whole, &mut door, &progress).await
+}
+
+async fn send_whole(mut entries: Vec<Entry>, door: &mut Door, progress: &Progress) -> Result<(), Failure> {
+    // Each change of the database costs round trips between nodes.
+    entries.sort_by_key(|entry| entry.database);
+    for part in parts(&entries) {
+        door.send(&commands(part)).await?;
+        progress.step(part.len() as u64, part.iter().map(Entry::bytes).sum());
     }
     Ok(())
 }

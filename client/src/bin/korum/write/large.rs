@@ -26,7 +26,7 @@ const LAST_WORD: Duration = Duration::from_secs(2);
 const NOT_THERE: i64 = -2;
 /// Fields that end within so long may be gone by themselves when a piece has come: it may be repeated, and clocks differ.
 const ENDS_SOON: Duration = GIVE_UP.saturating_mul(2);
-/// Why a key is refused whose first pieces are gone.
+/// Why a key is refused of which pieces are gone.
 const WENT: &str = "it was evicted or lost before all of it was written; if keys went, raise maxmemory before you say it again";
 /// A collection goes whole up to this part of a memory limit: `RESTORE` of short items takes ten times their bytes.
 const LIMIT_PART: u64 = 256;
@@ -187,6 +187,13 @@ impl Large {
         }
         if !is_last {
             return Ok(Ok(()));
+        }
+        // Under `async` a failover may have lost a piece in the middle. A user who may not count does without.
+        let (count, least) = pieces.count();
+        if let Ok(Ok(Reply::Integer(found))) = repeat(client, &count).await
+            && found.cast_unsigned() < least
+        {
+            return Ok(Err(WENT.to_owned()));
         }
         let ends = match key.deadline_ms {
             Some(deadline) => Args::new().with(("PEXPIREAT", &key.name, deadline)),

@@ -50,8 +50,10 @@ pub struct Pieces {
     key: Bytes,
     form: Form,
     items: Items,
-    /// Items of a list so far.
+    /// Items so far.
     length: u64,
+    /// Those of them that have no deadline.
+    lasting: u64,
     /// What stands behind the entries of a stream.
     behind: Vec<u8>,
 }
@@ -60,7 +62,7 @@ impl Pieces {
     /// Of the value of this key.
     pub fn new(key: &Key) -> Self {
         let items = Items::new(key.form);
-        Self { key: key.name.clone(), form: key.form, items, length: 0, behind: Vec::new() }
+        Self { key: key.name.clone(), form: key.form, items, length: 0, lasting: 0, behind: Vec::new() }
     }
 
     /// The next bytes of the value, which end between two items.
@@ -68,15 +70,28 @@ impl Pieces {
     /// # Errors
     /// When they are damaged.
     pub fn read(&mut self, mut bytes: &[u8]) -> Result<Vec<Piece>, RdbError> {
-        let Self { key, form, items, length, .. } = self;
+        let Self { key, form, items, length, lasting, .. } = self;
         let mut made = Vec::new();
         items.read(&mut bytes, &mut |item| {
+            *lasting += u64::from(!matches!(item, Item::Field { deadline_ms: Some(_), .. }));
             add(&mut made, key, form.kind(), *length, item);
             *length += 1;
             Ok(())
         })?;
         self.behind.extend_from_slice(bytes);
         Ok(made)
+    }
+
+    /// The command that counts the items of the value, and the least that it answers when all pieces are there.
+    pub fn count(&self) -> (Args, u64) {
+        let name = match self.form.kind() {
+            Kind::List => "LLEN",
+            Kind::Set => "SCARD",
+            Kind::SortedSet => "ZCARD",
+            Kind::Stream => "XLEN",
+            _ => "HLEN",
+        };
+        (Args::new().with((name, &self.key)), self.lasting)
     }
 
     /// All bytes were read: what else belongs to the value, a piece or two at a time.
