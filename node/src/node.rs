@@ -40,6 +40,7 @@ use crate::net::connection::round::Rounds;
 use crate::net::forward::Forwards;
 use crate::net::peer::Latest;
 use crate::net::peer::LocalPeer;
+use crate::net::portion::Portions;
 use crate::replication::answer::Compared;
 use crate::replication::link::Link;
 use crate::replication::links::Links;
@@ -93,6 +94,8 @@ pub struct Node {
     pub stats: Stats,
     /// What the connections of each worker do together.
     pub rounds: Rounds,
+    /// What they hold while they wait.
+    pub portions: Portions,
     /// Commands that took long.
     pub slowlog: SlowLog,
     /// Delays.
@@ -169,6 +172,7 @@ impl Node {
             latency: Latency::default(),
             chronicle: Chronicle::default(),
             stats: Stats::new(usize::from(config.limits.threads)),
+            portions: Portions::new(usize::from(config.limits.threads)),
             rounds: Rounds::new(usize::from(config.limits.threads)),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),

@@ -22,6 +22,7 @@ mod empty_restart;
 mod flap;
 mod functions;
 mod intake;
+mod jams;
 mod join;
 mod kill;
 mod large;

@@ -120,3 +120,32 @@ fn a_script_without_an_end_is_killed_from_every_node() {
     assert_eq!(reply.error(), Some("NOTBUSY No scripts in execution right now."));
     assert_eq!(cluster.client(0).call(&format!("GET {key}")).expect("GET"), Reply::from("4"));
 }
+
+#[test]
+fn a_long_script_travels_to_its_primary_once_or_to_an_older_one_each_time() {
+    const MARK: &str = "a remark that makes it long ";
+    for flags in [&[][..], &["--peer-version", "20"]] {
+        let cluster = Cluster::start_networked(2, flags);
+        let (mut client, key) = (cluster.client(0), cluster.key_of("n", 1));
+        // Run without keys, it is known only where it was run.
+        let source = format!(
+            "return KEYS[1] and redis.call('incr', KEYS[1]) or redis.sha1hex(ARGV[1]) -- {}",
+            MARK.repeat(99)
+        );
+        let digest =
+            client.call_bytes(&[b"EVAL", source.as_bytes(), b"0", source.as_bytes()]).expect("EVAL").text();
+        let calls = [format!("INCR {key}"), format!("EVALSHA {digest} 1 {key}")]
+            .map(|line| crate::pipelines::words(&line));
+        let calls: Vec<_> = calls.into_iter().cycle().take(20).collect();
+        assert_eq!(
+            client.pipeline(&calls).expect("replies"),
+            (1..=20).map(Reply::Integer).collect::<Vec<_>>()
+        );
+
+        if flags.is_empty() {
+            cluster.network().hold_back(MARK.as_bytes());
+        }
+        assert_eq!(client.pipeline(&calls[1..2]).expect("a reply"), [Reply::Integer(21)]);
+        assert_eq!(client.call_bytes(&[b"EVAL", b"", b"1", key.as_bytes()]).expect("EVAL"), Reply::Null);
+    }
+}

@@ -232,8 +232,8 @@ impl<'a> Filter<'a> {
 pub struct ScanOptions {
     /// Where to go on.
     pub cursor: u64,
-    /// About how many keys to look at.
-    pub count: u64,
+    /// About how many keys to look at, if that was said.
+    pub count: Option<u64>,
 }
 
 impl ScanOptions {
@@ -245,7 +245,7 @@ impl ScanOptions {
         let cursor = std::str::from_utf8(&args[1]).ok().and_then(|text| text.parse().ok());
         let cursor = cursor.ok_or(Cow::Borrowed("ERR invalid cursor"))?;
         let filter = Filter::parse(args, 2)?;
-        Ok(Self { cursor, count: filter.count.unwrap_or(10) })
+        Ok(Self { cursor, count: filter.count })
     }
 
     /// The words of the options that each partition is told.

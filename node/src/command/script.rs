@@ -3,6 +3,8 @@
 //! For: reading the arguments and running the script; what nodes ask each other of scripts.
 //! Not here: the interpreter (`script`), where a script runs (`dispatch::scripts`).
 
+use std::sync::LazyLock;
+
 use korum_protocol::command::CommandId;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ReplyWriter};
@@ -10,7 +12,7 @@ use korum_protocol::resp::{Args, ReplyWriter};
 use super::args::{NOT_AN_INTEGER, integer};
 use super::{Call, SYNTAX_ERROR};
 use crate::script::cache::{digest_again, parse_hex};
-use crate::script::{Scripts, digest, vm};
+use crate::script::{Digest, Scripts, digest, vm};
 
 /// The answer to a digest that nobody knows.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
@@ -38,6 +40,13 @@ pub fn eval_ro(call: &mut Call<'_>) {
     run_internal(call, true);
 }
 
+/// Does such a request only name its script (`dispatch::brief`)?
+#[must_use]
+pub fn is_left_out(named: &Digest, source: &[u8]) -> bool {
+    static OF_NOTHING: LazyLock<Digest> = LazyLock::new(|| digest(b""));
+    source.is_empty() && *named != *OF_NOTHING
+}
+
 fn run_internal(call: &mut Call<'_>, reads_only: bool) {
     let args = call.args;
     let slot = std::str::from_utf8(&args[2]).ok().and_then(|slot| slot.parse().ok());
@@ -50,7 +59,13 @@ fn run_internal(call: &mut Call<'_>, reads_only: bool) {
         Err(text) => return call.reply.error(text),
     };
     let (keys, arguments) = (args.part(6, 6 + count), args.tail(6 + count));
-    let script = vm::Script { digest, source: &args[4], keys, arguments, slot: Some(slot), reads_only };
+    let known = is_left_out(&digest, &args[4]).then(|| call.scripts.get(&digest));
+    let source = match &known {
+        Some(Some(source)) => source,
+        Some(None) => return call.reply.error(NO_SCRIPT),
+        None => &args[4],
+    };
+    let script = vm::Script { digest, source, keys, arguments, slot: Some(slot), reads_only };
     vm::run(call, &script);
 }
 

@@ -30,6 +30,7 @@ use crate::command::args::small_integer;
 use crate::command::names::NO_SUCH_DATABASE;
 use crate::env::Tick;
 use crate::env::random::random;
+use crate::executor::Effort;
 use crate::node::Node;
 use crate::store::{Databases, Partition};
 
@@ -37,8 +38,10 @@ use crate::store::{Databases, Partition};
 const SWAP_WAIT: Duration = Duration::from_secs(5);
 /// Longest pause before partitions are asked again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// Partitions that are emptied before others get their turn.
+/// Partitions that are emptied between two looks whether others are to get their turn.
 const FLUSHED_AT_ONCE: usize = 128;
+/// So many such steps share their round trips at most.
+const FLUSH_STEPS: usize = 8;
 const NOT_IN_CLUSTER: &str = "ERR SWAPDB is not allowed in cluster mode";
 const HALF_DONE: &str =
     "UNKNOWN the databases are swapped, but some partitions could not be asked whether they serve it already";
@@ -110,11 +113,23 @@ pub(super) async fn flush(
     let all = everywhere::partitions(node, &node.view(), caller).into_iter().filter(|&id| Some(id) != except);
     let mut pieces: VecDeque<(PartitionId, u64)> = all.map(|id| (id, 0)).collect();
     while !pieces.is_empty() {
-        let next: Vec<_> = pieces.drain(..pieces.len().min(FLUSHED_AT_ONCE)).collect();
-        let mut batch = Batch::new(random());
-        batch.begin(node);
+        let (mut batch, began) = (Batch::new(random()), node.clock().now());
+        batch.begin_at(node, began);
         batch.open(0..0, caller);
-        everywhere::ask_clear(&mut batch, node, &node.view(), caller, &next, spec.id == CommandId::FlushAll);
+        for _ in 0..FLUSH_STEPS {
+            let next: Vec<_> = pieces.drain(..pieces.len().min(FLUSHED_AT_ONCE)).collect();
+            everywhere::ask_clear(
+                &mut batch,
+                node,
+                &node.view(),
+                caller,
+                &next,
+                spec.id == CommandId::FlushAll,
+            );
+            if pieces.is_empty() || node.clock().now().since(began) >= Effort::MAX {
+                break;
+            }
+        }
         batch.finish(node, &[], node.request_deadline()).await;
         asker.session.written.extend(batch.written_async());
         let mut reply = Rope::new();

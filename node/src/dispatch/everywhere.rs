@@ -21,6 +21,10 @@ use crate::node::Node;
 
 /// Most partitions that one `SCAN` asks: enough to pass over a sparse keyspace in few calls.
 const SCAN_PARTITIONS_MAX: usize = 1024;
+/// Keys that a `SCAN` without `COUNT` looks at, as in Redis.
+const SCAN_COUNT: u64 = 10;
+/// The same where each call costs a round trip between nodes.
+const SCAN_COUNT_FAR: u64 = 100;
 /// Most keys that one `SCAN` looks at, whatever its `COUNT`, which is a hint: some milliseconds.
 const SCAN_COUNT_MAX: u64 = 10_000;
 /// Partitions that `RANDOMKEY` asks when most are not empty.
@@ -216,7 +220,11 @@ impl Fan<'_> {
         let mut partitions = partitions_from(next, self.node, self.view, self.caller);
         // Enough partitions to find as many keys as asked, by what this node holds itself.
         let density = self.keys_per_partition().max(0.01);
-        let count = options.count.min(SCAN_COUNT_MAX);
+        let asks_others = self.caller.port == Port::Client && self.view.map.nodes.len() > 1;
+        let count = options
+            .count
+            .unwrap_or(if asks_others { SCAN_COUNT_FAR } else { SCAN_COUNT })
+            .min(SCAN_COUNT_MAX);
         let window = (count as f64 / density).ceil() as usize;
         let window = window.clamp(1, SCAN_PARTITIONS_MAX);
         let (first, next) = (PartitionId::try_from(first).ok(), partitions.next());

@@ -84,6 +84,18 @@ impl Batch {
         self.part.end < self.commands.len()
     }
 
+    /// Were some of its replies put together before the others?
+    #[must_use]
+    pub fn has_parts(&self) -> bool {
+        self.part.start > 0
+    }
+
+    /// Bytes of the replies that it holds for a later part.
+    #[must_use]
+    pub fn unfinished_bytes(&self) -> usize {
+        self.out.short_bytes() + if self.tasks.is_empty() { 0 } else { self.task_bytes }
+    }
+
     /// Runs what is not done yet, and waits for what was done to be on every holder.
     async fn run_tasks(&mut self, node: &Arc<Node>, input: &[u8], mut deadline: Tick, most: usize) -> Tick {
         let joined = self.join_request().await;
@@ -100,7 +112,7 @@ impl Batch {
             let view = node.view();
             // Replies that cannot be written yet would add up. While a node does not answer, that has to be.
             let is_full = has_progressed && self.task_bytes >= most;
-            let sent = self.send(node, &view, input, is_full.then(|| self.first_pending()).flatten());
+            let sent = self.send(node, &view, input, is_full.then(|| self.first_pending()).flatten(), most);
             self.settle(node, deadline).await;
             has_progressed = false;
             for round in sent {

@@ -11,7 +11,7 @@ use korum_protocol::resp::Args;
 use super::batch::Batch;
 use super::caller::Caller;
 use super::parts::{Into, TaskRequest};
-use super::sizes;
+use super::{brief, sizes};
 use crate::admin::load::Load;
 use crate::admin::{metrics, notable};
 use crate::command::korum;
@@ -55,7 +55,7 @@ impl Batch {
         }
         if let Some(id) = internal_partition(view, spec, args) {
             let Some(id) = id else { return self.reply(caller.version).error("ERR no such partition") };
-            match self.execute(node, id, spec, args, caller, Into::Out) {
+            match brief::take(node, spec.id, args) && self.execute(node, id, spec, args, caller, Into::Out) {
                 true => {}
                 false if self.wants_turn() => self.postpone(spec, id, TaskRequest::Whole, false),
                 false => self.hand_back(),

@@ -54,6 +54,7 @@ pub mod publish;
 pub mod track;
 pub mod copy_reads;
 pub mod scripts;
+mod brief;
 pub mod functions;
 pub mod settings;
 mod finish;

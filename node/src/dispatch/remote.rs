@@ -12,6 +12,7 @@ use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use smallvec::SmallVec;
 
 use super::batch::Batch;
+use super::brief;
 use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
 use super::parts::{Failure, TaskRequest, TaskState};
@@ -19,7 +20,8 @@ use super::route::Port;
 use crate::admin::stats::Counter;
 use crate::env::Tick;
 use crate::executor::worker_number;
-use crate::net::forward::{Answer, FRAME_BYTES, ForwardError, Pending, REQUEST_HEADER_BYTES};
+use crate::net::forward::{Answer, FRAME_BYTES, ForwardError, Pending, REQUEST_HEADER_BYTES, Terms};
+use crate::net::portion::PORTION_BYTES_MAX;
 use crate::node::Node;
 
 /// Room that a frame of requests has at first, bytes: more is grown into.
@@ -50,13 +52,14 @@ impl Batch {
     /// Sends pending tasks to the nodes of their partitions, in one frame for each node: as many as are of the same kind
     /// of caller and fit a frame that is not cut, or one that is longer. The others wait for the next round: the other
     /// node may hand something of this one back, and then they must not overtake it. With `only_for`, no nodes are
-    /// asked but those of that command.
+    /// asked but those of that command. Together they are to answer with about `portion` bytes at most.
     pub(super) fn send(
         &mut self,
         node: &Node,
         view: &View,
         input: &[u8],
         only_for: Option<usize>,
+        portion: usize,
     ) -> SmallVec<[Sent; TARGETS]> {
         let mut frames = SmallVec::<[Frame; TARGETS]>::new();
         for (at, task) in self.tasks.iter().enumerate() {
@@ -86,10 +89,21 @@ impl Batch {
                 frame.tasks.push(at);
             }
         }
+        let portion = (portion < PORTION_BYTES_MAX).then(|| portion / frames.len().max(1));
         let send = |Frame { target, caller, requests, tasks, .. }| {
             tasks.iter().for_each(|&at| self.tasks[at].state = TaskState::Sent);
             node.stats.of(worker_number()).add(Counter::Forwarded, tasks.len() as u64);
-            let pending = node.forwards().send(target, caller.to_bytes(), requests, tasks.len());
+            // The reply of one command is written as a whole anyway.
+            let command = |at: &usize| self.tasks[*at].command;
+            let portion = portion.filter(|_| tasks.first().map(command) != tasks.last().map(command));
+            let since = if tasks.iter().any(|&at| self.tasks[at].is_brief()) { brief::SINCE } else { 0 };
+            let pending = node.forwards().send_on(
+                Terms { portion, since },
+                target,
+                caller.to_bytes(),
+                requests,
+                tasks.len(),
+            );
             Sent { tasks, pending }
         };
         frames.into_iter().map(send).collect()
@@ -144,6 +158,9 @@ impl Batch {
                     let is_repeatable = self.tasks[at].spec.flags.contains(Flags::READONLY);
                     if error == ForwardError::NotSent || is_repeatable {
                         self.tasks[at].state = TaskState::Pending;
+                        if error == ForwardError::NotSent && node.forwards().has_older(brief::SINCE) {
+                            self.tasks[at].spell_out(node);
+                        }
                     } else {
                         self.fail_task(at, Failure::Unknown);
                     }
@@ -164,7 +181,15 @@ impl Batch {
             }
         }
         self.give_up_overtaken(&round.tasks);
+        self.spell_out_first(node, &round.tasks);
         has_progressed
+    }
+
+    /// The first task that has come back may have lacked its script; the others only stood behind it.
+    fn spell_out_first(&mut self, node: &Node, tasks: &[usize]) {
+        if let Some(&at) = tasks.iter().find(|&&at| self.tasks[at].state == TaskState::Pending) {
+            self.tasks[at].spell_out(node);
+        }
     }
 
     /// Sent again, a read would see what a later command of its own connection has written.

@@ -23,7 +23,7 @@ use super::caller::Caller;
 use super::keyless::{self, Asker};
 use super::own;
 use super::route::{NOT_SERVED, Route, route};
-use super::{others, transaction};
+use super::{brief, others, transaction};
 use crate::command::script::{NO_SCRIPT, count_keys, nested};
 use crate::command::subcommand;
 use crate::command::unit::put_request;
@@ -115,7 +115,9 @@ fn eval(
         None => {
             let digest = parse_hex(&args[1]).ok_or(NO_SCRIPT)?;
             known = node.scripts.get(&digest).ok_or(NO_SCRIPT)?;
-            (digest, &known[..])
+            let is_brief =
+                view.row(partition).primary.is_some_and(|primary| brief::suits(node, primary, &known, args));
+            (digest, if is_brief { &[] } else { &known[..] })
         }
     };
     let name = if matches!(id, CommandId::EvalRo | CommandId::EvalShaRo) { "EVAL-RO" } else { "EVAL" };

@@ -19,15 +19,17 @@ use crate::command::string::REPLY_TOO_LARGE;
 
 /// Arguments of a slice, and those above which a command is cut: some milliseconds of work.
 pub const ARGUMENTS_MAX: usize = 1024;
+/// The same of items of one key, which take less: a thousand fields with their values are no batch of their own.
+const ITEMS_MAX: usize = 4096;
 /// Bytes after which a slice ends, unless it is one key and its value.
 const SLICE_BYTES: usize = 512 << 10;
 /// Bytes copied into a slice before other tasks of the thread get their turn.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Has a command too many arguments for one slice?
+/// Has a command too many arguments for one slice, or, if it is never cut, for a batch with others?
 #[must_use]
-pub fn are_many(args: &Args<'_>) -> bool {
-    args.len() - 1 > ARGUMENTS_MAX
+pub fn are_many(spec: &CommandSpec, args: &Args<'_>) -> bool {
+    args.len() - 1 > if spec.flags.contains(Flags::SPLIT) { ARGUMENTS_MAX } else { ITEMS_MAX }
 }
 
 /// How far a command is.
@@ -49,7 +51,7 @@ impl Slices {
     #[must_use]
     pub fn of(spec: &'static CommandSpec, args: &Args<'_>, caller: Caller) -> Option<Self> {
         let width = if spec.id == CommandId::MSet { 2 } else { 1 };
-        let is_cut = are_many(args)
+        let is_cut = are_many(spec, args)
             && caller.port == Port::Client
             && spec.flags.contains(Flags::SPLIT)
             && (args.len() - 1).is_multiple_of(width);

@@ -3,7 +3,8 @@
 //! For: what `CLIENT LIST` shows of it, and the switches by which others kill or wake it.
 //! Not here: all of them together (`clients`), what only its own task sees (`session`).
 
-use std::fmt::Write;
+mod list;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed,
@@ -65,19 +66,6 @@ pub enum Flag {
     Leaving = 16384,
 }
 
-const FLAG_LETTERS: [(Flag, char); 10] = [
-    (Flag::Monitor, 'O'),
-    (Flag::Subscribed, 'P'),
-    (Flag::Transaction, 'x'),
-    (Flag::Blocked, 'b'),
-    (Flag::Tracking, 't'),
-    (Flag::TrackingBroken, 'R'),
-    (Flag::TrackingAll, 'B'),
-    (Flag::ReadOnly, 'r'),
-    (Flag::NoEvict, 'e'),
-    (Flag::NoTouch, 'T'),
-];
-
 /// Why a blocked client is woken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unblock {
@@ -103,6 +91,12 @@ pub(super) enum Rest {
     WithoutBuffers,
 }
 
+/// Bytes that lie between a connection and its socket (`spool`).
+pub(super) struct Spooled {
+    pub requests: usize,
+    pub replies: usize,
+}
+
 /// One connection, as others see it.
 pub struct Client {
     /// Its number; never used again.
@@ -121,6 +115,8 @@ pub struct Client {
     database: AtomicU8,
     query_bytes: AtomicU64,
     output_bytes: AtomicU64,
+    spooled_requests: AtomicU64,
+    spooled_replies: AtomicU64,
     /// Commands queued in a transaction; -1 outside of one.
     queued: AtomicI64,
     watched: AtomicU32,
@@ -188,6 +184,8 @@ impl Client {
             database: AtomicU8::new(0),
             query_bytes: AtomicU64::new(0),
             output_bytes: AtomicU64::new(0),
+            spooled_requests: AtomicU64::new(0),
+            spooled_replies: AtomicU64::new(0),
             queued: AtomicI64::new(-1),
             watched: AtomicU32::new(0),
             transaction_bytes: AtomicU64::new(0),
@@ -254,6 +252,12 @@ impl Client {
         self.output_bytes.store(output_bytes as u64, Relaxed);
     }
 
+    /// Tells what it holds beside those.
+    pub(super) fn set_spooled(&self, Spooled { requests, replies }: Spooled) {
+        self.spooled_requests.store(requests as u64, Relaxed);
+        self.spooled_replies.store(replies as u64, Relaxed);
+    }
+
     /// Tells what it holds for its client while a command runs between batches, bytes: what nobody is known to hold is taken
     /// for data's, and pushes keys out. The limits of replies are not for that.
     pub fn set_unwritten(&self, bytes: usize) {
@@ -273,8 +277,8 @@ impl Client {
 
     fn held(&self) -> Held {
         Held {
-            query: self.query_bytes.load(Relaxed),
-            output: self.output_bytes.load(Relaxed),
+            query: self.query_bytes.load(Relaxed) + self.spooled_requests.load(Relaxed),
+            output: self.output_bytes.load(Relaxed) + self.spooled_replies.load(Relaxed),
             waiting: self.outbox().map_or(0, |outbox| outbox.bytes() as u64),
             transaction: self.transaction_bytes.load(Relaxed),
             listening: self.subscription_bytes.load(Relaxed) + self.blocked_bytes.load(Relaxed),
@@ -384,7 +388,7 @@ impl Client {
 
     /// Closes it if more than the soft limit has waited for too long: of `messages`, or of `replies`. True if so.
     pub fn close_overrun(&self, messages: &Limits, replies: &Limits, now: Tick) -> bool {
-        let output = if self.has_flag(Flag::Told) { 0 } else { self.output_bytes.load(Relaxed) as usize };
+        let output = if self.has_flag(Flag::Told) { 0 } else { self.held().output as usize };
         let is_over = self.outbox().is_some_and(|outbox| outbox.overruns(messages, now))
             // It has sent nothing since it began to get its replies.
             || replies.soft > 0 && output > replies.soft && now.since(self.last_used()) >= replies.patience;
@@ -490,47 +494,6 @@ impl Client {
             1 => Some(Unblock::Timeout),
             _ => Some(Unblock::Error),
         }
-    }
-
-    /// Its line in `CLIENT LIST`, without the line end, in the format of Redis 7.2.
-    pub fn line(&self, now: Tick) -> String {
-        let labels = self.labels().clone();
-        let mut flags: String =
-            FLAG_LETTERS.iter().filter(|(flag, _)| self.has_flag(*flag)).map(|(_, letter)| letter).collect();
-        if flags.is_empty() {
-            flags.push('N');
-        }
-        let (multi, watch) = (self.queued.load(Relaxed), self.watched.load(Relaxed));
-        let held = self.held();
-        let messages = self.outbox().map_or(0, Outbox::count);
-        let [channels, patterns, shard] = [0, 1, 2].map(|kind: usize| self.subscriptions[kind].load(Relaxed));
-        let mut line = String::with_capacity(384);
-        let _ = write!(
-            line,
-            "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={flags} db={} sub={channels} psub={patterns} ssub={shard} \
-             multi={multi} watch={watch} qbuf={} qbuf-free=0 argv-mem=0 multi-mem={} rbs=0 rbp=0 obl={} \
-             oll={messages} omem={} \
-             tot-mem={} events=r cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
-            self.id,
-            self.address,
-            self.local,
-            labels.name,
-            now.since(self.created).as_secs(),
-            now.since(self.last_used()).as_secs(),
-            self.database(),
-            held.query,
-            held.transaction,
-            held.output,
-            held.output + held.waiting,
-            size_of::<Self>() as u64 + held.sum(),
-            if labels.command.is_empty() { "NULL" } else { labels.command },
-            labels.user.as_deref().unwrap_or(DEFAULT),
-            self.redirect(),
-            self.resp.load(Relaxed),
-            labels.library,
-            labels.library_version,
-        );
-        line
     }
 }
 

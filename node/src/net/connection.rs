@@ -2,19 +2,21 @@
 //!
 //! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `talk` reads and writes; while
 //! nothing has to be waited for, `round` does both for all connections of a worker together, and `relay` answers those
-//! that only read. `between` runs what is no part of a batch.
+//! that only read. `between` runs what is no part of a batch, `wide` reads more for one that will wait, `jam` waits for a
+//! client that does not read.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that has been idle for a second or two holds no buffers; it needs no timer for that, since somebody looks
-//! at all of them once a second. A client that does not read its replies holds at most one
-//! batch of them: nothing more is read from it before they are written.
+//! at all of them once a second.
 
 mod between;
+mod jam;
 mod line;
 mod relay;
 pub mod round;
 mod take;
 mod talk;
+mod wide;
 
 use std::io;
 use std::sync::Arc;
@@ -26,14 +28,18 @@ use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
+use self::jam::Jam;
+pub(super) use self::jam::Until;
 pub(super) use self::line::Refusal;
 use self::relay::Luck;
 use self::round::Seat;
+use self::wide::Width;
 use super::ahead::Ahead;
 use super::clients::{Flag, Place};
 use super::inflow::Inflow;
 use super::intake::Turn;
 use super::measure::note_late;
+use super::portion::PORTION_BYTES_MIN;
 use super::session::{PortKind, Session};
 use super::socket::Socket;
 use crate::dispatch::Batch;
@@ -49,9 +55,10 @@ pub(super) const READ_BYTES: usize = 32 << 10;
 const BATCH_COMMANDS: usize = 1024;
 /// Commands of a connection's first batch: how large its replies are is not known yet.
 const FIRST_BATCH_COMMANDS: usize = 64;
-/// What the replies of one batch may take, wherever they come from, as far as the batch before tells.
-const BATCH_OUTPUT_BYTES: usize = 16 << 20;
-/// The same of short strings, which are copied, or count as if they were: all of that at once, when they are put together.
+/// Each may have so many times the commands of the one before.
+const GROWTH: usize = 4;
+/// What the short strings among its replies may take, as far as the batch before tells. They are copied, or count as if they
+/// were: all of that at once, when they are put together.
 const BATCH_COPIED_BYTES: usize = 2 << 20;
 /// How long a new client waits for a map that knows this run of the node, and how often it looks.
 const USERS_WAIT: Duration = Duration::from_millis(300);
@@ -80,6 +87,8 @@ pub struct Connection {
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,
     luck: Luck,
+    jam: Jam,
+    width: Width,
 }
 
 /// What a connection has to do next.
@@ -88,6 +97,8 @@ enum Due {
     Read,
     /// See why it was woken.
     Look,
+    /// Read what else has come, and run it all.
+    ReadOn,
     /// Run what has come.
     Run,
     /// Wait for what a batch depends on, answer it, and do what comes after it.
@@ -156,6 +167,8 @@ impl Connection {
             commands_max: FIRST_BATCH_COMMANDS,
             heard_bytes: 0,
             luck: Luck::default(),
+            jam: Jam::default(),
+            width: Width::default(),
             batch: Box::new(Batch::new(random())),
             node,
             socket,
@@ -174,8 +187,9 @@ impl Connection {
                 Due::Read if self.is_at_rest() => (self, due) = seat.sit(self).await,
                 Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
                 Due::Look => due = if self.is_silent_for_too_long() { Due::End } else { Due::Read },
-                Due::Run if self.place.client.is_killed() => return Ok(()),
-                Due::Run => {
+                Due::ReadOn | Due::Run if self.place.client.is_killed() => return Ok(()),
+                Due::ReadOn | Due::Run => {
+                    self.read_on();
                     let began = self.node.clock().now();
                     let taken = self.take_batch(began);
                     effort.add(taken.done_at.since(began));
@@ -185,7 +199,7 @@ impl Connection {
                     due = self.answer(taken).await?;
                     effort.rest().await;
                 }
-                Due::Write => due = if self.reply().await? { Due::Read } else { Due::End },
+                Due::Write => due = if self.reply(Until::Unread(1)).await? { Due::Read } else { Due::End },
                 Due::End => return Ok(()),
             }
         }
@@ -201,7 +215,7 @@ impl Connection {
                 self.end_request();
                 // A batch runs to its end though its client is gone: that may not care for the replies to its writes.
                 if written.is_ok() {
-                    written = self.write().await;
+                    written = self.write(Until::Sent).await;
                 }
                 self.output.clear();
             }
@@ -216,15 +230,20 @@ impl Connection {
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
+                if self.jam.unsent.bytes() > 0 && between::may_wait_for_others(spec) {
+                    self.write(Until::Sent).await?;
+                }
                 let request = self.take_request(length);
                 Box::pin(self.run_alone_in_room(spec, request.buffer())).await;
                 used += length;
             }
             After::Large(spec, length) => {
                 // Its own replies, and those of its slices, begin with an empty buffer.
-                self.write().await?;
+                self.write(self.until_outrun(used, false)).await?;
                 let request = self.take_request(length);
                 Box::pin(self.run_large(spec, request)).await;
+                // More of its kind would only be copied out of a wide buffer.
+                self.width.has_waited = false;
                 self.end_request();
                 used += length;
             }
@@ -236,15 +255,18 @@ impl Connection {
             self.place.client.heard(self.node.clock().now());
         }
         self.session.closing |= matches!(after, After::Close);
-        if !self.reply().await? {
+        let is_through = matches!(after, After::Continue) && (used == 0 || self.input.is_empty());
+        if is_through {
+            self.narrow();
+        }
+        let is_paused = matches!(after, After::Paused);
+        if !self.reply(if is_paused { Until::Sent } else { self.until_outrun(used, is_through) }).await? {
             return Ok(Due::End);
         }
-        match after {
-            After::Paused => Box::pin(self.sit_out_pause()).await?,
-            After::Continue if used == 0 || self.input.is_empty() => return Ok(Due::Read),
-            After::Continue | After::Alone(..) | After::Large(..) | After::Close => {}
+        if is_paused {
+            Box::pin(self.sit_out_pause()).await?;
         }
-        Ok(Due::Run)
+        Ok(if is_through { Due::Read } else { Due::Run })
     }
 
     /// Passes messages on until a pause of all clients is over, or this one is killed.
@@ -260,8 +282,8 @@ impl Connection {
     }
 
     /// Writes the replies. False if they were the last.
-    async fn reply(&mut self) -> io::Result<bool> {
-        self.write().await?;
+    async fn reply(&mut self, until: Until) -> io::Result<bool> {
+        self.write(if self.session.closing { Until::Sent } else { until }).await?;
         let is_last = self.session.closing || self.place.client.is_killed();
         if is_last {
             // TLS has a last word, for which a client that reads nothing may leave no room.
@@ -310,10 +332,14 @@ impl Connection {
     pub(super) async fn answer_batch(&mut self, input: &[u8], done_at: Tick) -> bool {
         let mut deadline = done_at + self.node.config().limits.patience(input.len());
         let is_settled = self.batch.is_settled(&self.node, done_at);
-        if !is_settled || self.batch.has_tasks() || self.batch.has_published() {
-            let most = self.node.live.forwarded_reply_bytes();
-            deadline = self.batch.finish_part(&self.node, input, deadline, most).await;
+        self.width.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
+        if self.width.has_waited {
+            let waiting = self.node.portions.wait();
+            deadline = self.batch.finish_part(&self.node, input, deadline, self.node.portion()).await;
+            drop(waiting);
             if self.batch.is_unfinished() {
+                // What does not fit a portion is forwarded again for each.
+                self.commands_max = self.commands_max.min(self.batch.len()).div_ceil(2);
                 self.take_replies(input, deadline).await;
                 return false;
             }
@@ -326,7 +352,9 @@ impl Connection {
             self.take_plain_replies();
         } else {
             self.take_replies(input, deadline).await;
-            self.pace();
+            if !self.batch.has_parts() {
+                self.pace();
+            }
         }
         true
     }
@@ -345,11 +373,16 @@ impl Connection {
         self.batch.forget_replies();
     }
 
-    /// How many commands the next batch may have: twice as many as the last, unless their replies were large.
+    /// How many commands the next batch may have: more than the last, unless their replies were large. A single request
+    /// tells nothing of the pipeline that follows it.
     fn pace(&mut self) {
-        let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);
-        let copied = fitting(BATCH_COPIED_BYTES, self.output.short_bytes());
-        let fitting = fitting(BATCH_OUTPUT_BYTES, self.output.len()).min(copied);
-        self.commands_max = (self.commands_max * 2).min(fitting).clamp(1, BATCH_COMMANDS);
+        let is_single = self.batch.len() == 1 && self.commands_max > 1;
+        self.commands_max = (self.commands_max * GROWTH).min(BATCH_COMMANDS);
+        if self.output.len() >= PORTION_BYTES_MIN && !is_single {
+            let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);
+            let copied = fitting(BATCH_COPIED_BYTES, self.output.short_bytes());
+            self.commands_max =
+                fitting(self.node.portion(), self.output.len()).min(copied).clamp(1, self.commands_max);
+        }
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! request  id u64 | caller 18 | requests, as RESP           (any number, one after the other)
+//! portion  id u64 | caller 18 | bytes u32 | requests         (the same; behind so many bytes of replies none is run)
 //! reply    id u64 | first u32 | (status u8 | length u32 | reply)*     (for each request from the first on; in
 //!                                                                     several frames when it is much)
 //! glance   id u64 | keys                    (`dispatch::glance`; its one reply are their sights)
@@ -72,10 +73,14 @@ const WAITING: u8 = 5;
 const CANCEL: u8 = 6;
 /// Frame kind: keys whose values are told at once, or not at all.
 const GLANCE: u8 = 7;
+/// Frame kind: requests, and how many bytes of replies their sender has room for.
+const PORTION: u8 = 8;
+/// The version of the peer protocol from which on that is known.
+const PORTION_SINCE: u8 = 21;
 /// Bytes of a frame of requests or replies, unless it carries a single longer one: it is not cut.
 pub const FRAME_BYTES: usize = PIECE_BYTES;
-/// Bytes before the requests of a frame.
-pub const REQUEST_HEADER_BYTES: usize = 8 + CALLER_BYTES;
+/// Bytes before the requests of a frame, at most.
+pub const REQUEST_HEADER_BYTES: usize = size_of::<u64>() + CALLER_BYTES + size_of::<u32>();
 /// Longest time between two pieces of an answer that is under way.
 const BETWEEN_PIECES: Duration = Duration::from_secs(1);
 /// How long the answers of a node that is down in the map are waited for, after its connection is given up.
@@ -91,6 +96,15 @@ pub enum ForwardError {
 }
 
 type Outcome = Result<Answers, ForwardError>;
+
+/// How a batch is sent.
+#[derive(Clone, Copy, Default)]
+pub struct Terms {
+    /// Requests behind so many bytes of replies are handed back, if the peer knows of that. Only for a frame that is not cut.
+    pub portion: Option<usize>,
+    /// To a peer of an earlier version than this it is not sent.
+    pub since: u8,
+}
 
 /// A batch on its way.
 pub struct Pending {
@@ -147,11 +161,39 @@ impl Forwards {
     /// Sends a batch of `count` requests of one kind of caller (`Caller::to_bytes`); never waits.
     #[must_use]
     pub fn send(&self, target: NodeId, caller: [u8; CALLER_BYTES], requests: Rope, count: usize) -> Pending {
-        let sent = self.channel(target).and_then(|channel| {
-            let (id, receiver) = channel.ask(REQUESTS, &[&caller], requests, count)?;
+        self.send_on(Terms::default(), target, caller, requests, count)
+    }
+
+    /// The same on these terms.
+    #[must_use]
+    pub fn send_on(
+        &self,
+        Terms { portion, since }: Terms,
+        target: NodeId,
+        caller: [u8; CALLER_BYTES],
+        requests: Rope,
+        count: usize,
+    ) -> Pending {
+        let sent = self.channel(target).filter(|channel| channel.version >= since).and_then(|channel| {
+            let (id, receiver) = match portion.filter(|_| channel.version >= PORTION_SINCE) {
+                Some(bytes) => {
+                    channel.ask(PORTION, &[&caller, &(bytes as u32).to_be_bytes()], requests, count)
+                }
+                None => channel.ask(REQUESTS, &[&caller], requests, count),
+            }?;
             Some((channel, id, receiver))
         });
         Pending { sent }
+    }
+
+    /// Is a peer connected that speaks an earlier version?
+    #[must_use]
+    pub fn has_older(&self, version: u8) -> bool {
+        self.by_peer
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .values()
+            .any(|channel| channel.version < version)
     }
 
     fn channel(&self, target: NodeId) -> Option<Arc<Channel>> {

@@ -1,27 +1,25 @@
-//! What a connection does with large requests and replies, so that nobody else on its thread waits for them.
+//! What a connection does with large requests and many messages, so that nobody else on its thread waits for them.
 //!
-//! For: room for a large request, running it in a batch of its own or in slices, and writing a little at a time.
+//! For: room for a large request, running it in a batch of its own or in slices, and writing messages a part at a time.
 //! Not here: everything else about a connection (`connection`), how a command is cut (`dispatch::slices`).
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, key_positions};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Request;
-use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
-use tokio::time::timeout;
+use korum_protocol::rope::Rope;
 
-use super::clients::{Client, Flag};
-use super::connection::{Connection, READ_BYTES, Refusal};
+use super::clients::Flag;
+use super::connection::{Connection, READ_BYTES, Refusal, Until};
+use super::spool::WRITE_BYTES;
 use crate::admin::stats::Counter;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
 use crate::dispatch::room::longest_answer;
 use crate::dispatch::slices::Slices;
 use crate::executor::{aside_if, worker_number};
-use crate::net::socket::{IoSlices, Socket};
 use crate::store::Source;
 use crate::store::limit::Scratch;
 
@@ -41,13 +39,9 @@ const GROWTH: usize = 32;
 const GROWN_BYTES: usize = 4 << 20;
 /// Bytes of messages of others that are copied and written before the client's own commands have their turn.
 pub(super) const MESSAGES_BYTES: usize = 256 << 10;
-/// How often it is looked at what a client holds that reads slowly.
-const COUNT_ANEW: Duration = Duration::from_secs(1);
-/// Bytes written before other tasks of the thread get their turn.
-const WRITE_BYTES: usize = 512 << 10;
 
 /// What a batch of one runs of a command.
-enum Portion {
+enum Extent {
     /// All, in this room.
     Whole(Scratch),
     /// Some of its keys.
@@ -117,7 +111,7 @@ impl Connection {
             match self.scratch(spec, &request, is_passed_on).await {
                 Ok(scratch) => {
                     source.copy_out(args.ranges().iter().cloned()).await;
-                    self.run_batch_of_one(spec, &request, &parsed, source, Portion::Whole(scratch)).await;
+                    self.run_batch_of_one(spec, &request, &parsed, source, Extent::Whole(scratch)).await;
                 }
                 Err(why) => self.answer_refusal(Refusal { spec, why }).await,
             }
@@ -131,7 +125,7 @@ impl Connection {
         let parsed = Arc::new(reader::parse(&slice).expect("a request that was just encoded"));
         let mut source = Source::of(slice.clone());
         source.copy_out(parsed.args().ranges().iter().cloned()).await;
-        self.run_batch_of_one(spec, &slice, &parsed, source, Portion::Slice).await;
+        self.run_batch_of_one(spec, &slice, &parsed, source, Extent::Slice).await;
     }
 
     async fn run_batch_of_one(
@@ -140,7 +134,7 @@ impl Connection {
         request: &[u8],
         parsed: &Arc<Request>,
         source: Source,
-        mut portion: Portion,
+        mut extent: Extent,
     ) {
         let view = self.node.view();
         let began = self.node.clock().now();
@@ -156,14 +150,14 @@ impl Connection {
             self.run_command(&view, spec, 0..request.len(), args, caller, None);
         }
         // A write that runs here has made room for itself; one for another node stays a buffer until it is answered.
-        if let Portion::Whole(scratch) = &mut portion
+        if let Extent::Whole(scratch) = &mut extent
             && self.batch.asks_others(&self.node, &view)
         {
             scratch.give_way();
             self.inflow.iter_mut().for_each(|inflow| inflow.note(bytes, self.turn.as_ref()));
         }
         let done_at = self.node.clock().now();
-        if matches!(portion, Portion::Whole(_)) {
+        if matches!(extent, Extent::Whole(_)) {
             self.end_command();
             self.count_calls(done_at.since(began));
         } else {
@@ -174,40 +168,6 @@ impl Connection {
         self.batch.let_go();
     }
 
-    /// Is there more to write than may wait for a client?
-    pub(super) fn owes_too_much(&self) -> bool {
-        let limit = self.node.config().limits.client_output_buffer_limit.replies().hard;
-        let is_over = limit > 0 && self.output.len() > limit;
-        if is_over {
-            self.node.stats.of(worker_number()).add(Counter::OutputOverruns, 1);
-        }
-        is_over
-    }
-
-    /// Writes replies with long strings in them, which are shared with the store, or were.
-    pub(super) async fn write_pieces(&mut self) -> io::Result<()> {
-        let (bytes, copied) = (self.output.len(), self.output.copied().len());
-        let pieces = Vec::from(self.output.take_pieces());
-        let (socket, client) = (&mut self.socket, &self.place.client);
-        let written = {
-            let mut write = std::pin::pin!(write_all(socket, client, &pieces));
-            loop {
-                // Shorter strings count as if they were copied; pieces of what was copied share it.
-                let shared =
-                    pieces.iter().filter(|piece| piece.len() >= HELD_BYTES_MIN && !piece.is_unique());
-                let own = copied.max(bytes - shared.map(Bytes::len).sum::<usize>());
-                client.set_buffers(self.input.len(), own);
-                if let Ok(written) = timeout(COUNT_ANEW, &mut write).await {
-                    break written;
-                }
-                client.set_shared_bytes(bytes - own);
-            }
-        };
-        client.set_shared_bytes(0);
-        self.node.discard(pieces.into_iter().collect());
-        written
-    }
-
     /// Writes what others have to say to the client, a part of it: its own commands have their turn too. The limits of
     /// replies are not for that; the outbox has its own.
     pub(super) async fn write_messages(&mut self) -> io::Result<()> {
@@ -215,7 +175,7 @@ impl Connection {
             outbox.take(MESSAGES_BYTES, &mut self.output);
         }
         self.place.client.set_flag(Flag::Told, true);
-        self.write_out().await?;
+        self.write_out(Until::Sent).await?;
         self.place.client.set_flag(Flag::Told, false);
         tokio::task::yield_now().await;
         Ok(())
@@ -297,35 +257,5 @@ impl Connection {
             }
         }
         self.node.discard([old.freeze()].into_iter().collect());
-    }
-}
-
-/// Writes a little at a time: a reader on the same machine takes as much as it is given, while other tasks wait.
-pub(super) async fn write_all(
-    socket: &mut Socket,
-    client: &Client,
-    pieces: &[impl AsRef<[u8]>],
-) -> io::Result<()> {
-    let (mut together, mut bytes) = (IoSlices::new(), 0);
-    for piece in pieces {
-        for chunk in piece.as_ref().chunks(WRITE_BYTES / 2) {
-            if bytes >= WRITE_BYTES {
-                write_together(socket, client, &mut together).await?;
-                together.clear();
-                bytes = 0;
-                tokio::task::yield_now().await;
-            }
-            together.push(IoSlice::new(chunk));
-            bytes += chunk.len();
-        }
-    }
-    write_together(socket, client, &mut together).await
-}
-
-async fn write_together(socket: &mut Socket, client: &Client, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
-    tokio::select! {
-        biased;
-        written = socket.send_slices(slices) => written,
-        () = client.killed() => Err(io::ErrorKind::ConnectionAborted.into()),
     }
 }

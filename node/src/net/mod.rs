@@ -9,6 +9,8 @@ pub mod tls;
 pub mod socket;
 pub mod connection;
 mod large;
+mod spool;
+pub mod portion;
 pub mod intake;
 mod front;
 mod inflow;

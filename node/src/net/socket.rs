@@ -103,17 +103,6 @@ impl Socket {
         }
     }
 
-    /// As [`Self::send`], for bytes that lie apart.
-    ///
-    /// # Errors
-    /// When the connection is broken.
-    pub async fn send_slices(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
-        match self {
-            Self::Plain(stream) => send_slices(stream, slices).await,
-            Self::Tls(stream) => send_slices(stream, slices).await,
-        }
-    }
-
     /// Moves it to the runtime that this is called on.
     ///
     /// # Errors
@@ -215,7 +204,7 @@ impl WriteHalf {
         }
     }
 
-    /// As [`Socket::send_slices`].
+    /// The same for bytes that lie apart.
     ///
     /// # Errors
     /// When the connection is broken.
@@ -330,6 +319,14 @@ impl AsyncWrite for Socket {
     #[inline]
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         either!(self, stream => stream.poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        either!(self, stream => stream.poll_write_vectored(context, slices))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -101,7 +101,7 @@ pub struct Limit {
     peak: AtomicU64,
     /// Bytes of long values that are [on their way](Coming).
     coming: AtomicU64,
-    /// Bytes that have come of those from other nodes, and those of answers that are [`Passing`].
+    /// Bytes of frames that are [`Passing`].
     in_transit: AtomicU64,
     brim: Brim,
     bookings: Bookings,

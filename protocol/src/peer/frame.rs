@@ -24,12 +24,13 @@
 //! | 18 | many changes of one collection name its key once; a node of 16 or 17 is told everything in full |
 //! | 19 | a primary tells its copies how often keys were used (the node's `store::evict::uses`) |
 //! | 20 | a replica tells its primaries which keys were read there (the node's `dispatch::copy_reads`) |
+//! | 21 | a node that forwards says how many bytes of replies it has room for (the node's `net::portion`), and leaves long scripts out (`dispatch::brief`) |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 20;
+pub const VERSION: u8 = 21;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

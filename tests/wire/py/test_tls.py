@@ -82,6 +82,14 @@ class Tls(unittest.TestCase):
             self.assertEqual(listener.get_message(timeout=5)["data"], b"hello")
         self.assertIsNone(client.blpop("nothing", timeout=0.1))
 
+    def test_a_pipeline_of_more_than_sockets_hold_is_answered(self):
+        client = redis.Redis(port=self.port, socket_timeout=30, **self.words())
+        self.addCleanup(client.close)
+        texts, pipeline = [os.urandom(50_000) for _ in range(1000)], client.pipeline(transaction=False)
+        for text in texts:
+            pipeline.echo(text)
+        self.assertTrue(pipeline.execute() == texts)
+
     def test_a_cluster_client_is_told_the_port_with_tls(self):
         client = redis.RedisCluster(port=self.cluster_port, **self.words())
         self.addCleanup(client.close)

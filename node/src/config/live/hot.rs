@@ -16,10 +16,6 @@ use crate::store::Classes;
 
 /// What clients may hold under however small a memory limit, if it is given as a share, bytes: a few pipelines take that.
 const CLIENTS_SHARE_MIN: u64 = 8 << 20;
-/// Forwarded replies come in portions of this part of what clients may hold, within these bounds, bytes.
-const FORWARDED_PART: u64 = 16;
-const FORWARDED_BYTES_MIN: usize = 1 << 20;
-const FORWARDED_BYTES_MAX: usize = 16 << 20;
 
 /// Copies of the numbers that are read often.
 #[derive(Default)]
@@ -102,15 +98,6 @@ impl Live {
                 0 => 0,
                 bytes => bytes.max(CLIENTS_SHARE_MIN),
             },
-        }
-    }
-
-    /// Bytes of forwarded replies of one batch that a node sends at once, and that one holds before it writes them.
-    #[must_use]
-    pub fn forwarded_reply_bytes(&self) -> usize {
-        match self.maxmemory_clients() / FORWARDED_PART {
-            0 => FORWARDED_BYTES_MAX,
-            part => (part as usize).clamp(FORWARDED_BYTES_MIN, FORWARDED_BYTES_MAX),
         }
     }
 

@@ -101,12 +101,16 @@ async fn watch(
     let mut keys: Vec<(u16, &[u8])> = slots.into_iter().zip(keys.iter()).collect();
     keys.sort_unstable();
     keys.dedup();
-    for of_slot in keys.chunk_by(|(one, _), (other, _)| one == other) {
-        let (slot, mine) = (of_slot[0].0, || of_slot.iter().map(|&(_, key)| key));
-        let mut request = Rope::new();
-        put_watch(slot, mine(), &mut request);
-        let reply = ask(node, view.partition_of_slot(slot), request, caller, asker).await;
-        note_watched(&reply.flat(), slot, mine(), caller, asker)?;
+    let by_slot = || keys.chunk_by(|(one, _), (other, _)| one == other);
+    let mut requests = Vec::new();
+    for of_slot in by_slot() {
+        let (slot, mut request) = (of_slot[0].0, Rope::new());
+        put_watch(slot, of_slot.iter().map(|&(_, key)| key), &mut request);
+        requests.push((slot, request));
+    }
+    let replies = several::ask_all(node, requests, caller, asker).await;
+    for (of_slot, reply) in by_slot().zip(replies) {
+        note_watched(&reply, of_slot[0].0, of_slot.iter().map(|&(_, key)| key), caller, asker)?;
     }
     Ok(())
 }

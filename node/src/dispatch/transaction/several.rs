@@ -335,7 +335,7 @@ async fn run_units(
 }
 
 /// Runs requests on the partitions of their slots, as many at once as a batch takes, and waits for the replies.
-async fn ask_all(
+pub(super) async fn ask_all(
     node: &Arc<Node>,
     requests: Vec<(u16, Rope)>,
     caller: Caller,

@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use korum_protocol::command::{CommandId, CommandSpec};
+use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::resp::Args;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
@@ -137,6 +137,11 @@ impl Connection {
 /// May the command wait for as long as its client says?
 pub(super) fn waits_for_others(spec: &CommandSpec, args: &Args<'_>) -> bool {
     spec.id == CommandId::Wait || blocking::may_wait(spec, args)
+}
+
+/// The same with any arguments.
+pub(super) fn may_wait_for_others(spec: &CommandSpec) -> bool {
+    spec.id == CommandId::Wait || spec.flags.contains(Flags::BLOCKING)
 }
 
 /// Returns when the other side has closed. What it sends before that stays unread.

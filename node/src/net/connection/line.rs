@@ -184,6 +184,9 @@ impl Connection {
     }
 
     async fn listen_without_reading(&mut self) -> io::Result<Heard> {
+        if self.jam.unread.bytes() > 0 {
+            return Ok(Heard::Ready);
+        }
         let sent = async { Ok(if self.socket.has_more().await? { Heard::Ready } else { Heard::Closed }) };
         rest_until(&self.place.client, Rest::WithBuffers, sent).await
     }

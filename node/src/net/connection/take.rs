@@ -28,6 +28,7 @@ use crate::net::ahead::{Next, WORTH_IT, short_requests};
 use crate::net::clients::Flag;
 use crate::net::large::LARGE_REQUEST_BYTES;
 use crate::net::measure::Measure;
+use crate::net::portion::PORTION_BYTES_MIN;
 use crate::net::session::ReplyMode;
 use crate::store::HashPosition;
 
@@ -114,13 +115,13 @@ impl Connection {
         let (mut parser, input) = (std::mem::take(&mut self.parser), std::mem::take(&mut self.input));
         let mut ahead = std::mem::take(&mut self.ahead);
         let (mut start, mut last) = (0, None);
-        let mut after = After::Continue;
+        let (mut after, mut portion) = (After::Continue, None);
         let consistency = self.node.config().cluster.consistency;
         let (mut is_plain, mut is_fresh) = (self.takes_the_short_way(), ahead.is_fresh());
         while start < input.len().min(BATCH_REQUEST_BYTES)
             && self.batch.len() < self.commands_max
             && self.batch.task_count() < BATCH_TASKS
-            && self.batch.reply_bytes() < BATCH_REPLY_BYTES
+            && self.takes_more_replies(&mut portion)
             && !self.batch.is_closed()
             && !self.batch.is_tired(&self.node)
         {
@@ -211,6 +212,14 @@ impl Connection {
         ahead.forget(&mut parser);
         (self.parser, self.input, self.ahead) = (parser, input, ahead);
         Taken { consumed: start, after, done_at: now }
+    }
+
+    /// `portion` is looked up once, and only for a batch with many bytes of replies.
+    #[inline]
+    fn takes_more_replies(&self, portion: &mut Option<usize>) -> bool {
+        let bytes = self.batch.reply_bytes();
+        bytes < PORTION_BYTES_MIN
+            || bytes < *portion.get_or_insert_with(|| self.node.portion().min(BATCH_REPLY_BYTES))
     }
 
     /// Drops what has come of a request for which there is no room, and refuses it at its end.
@@ -324,7 +333,9 @@ impl Connection {
                 Fate::Left(After::Alone(spec, length))
             }
             Ok(spec)
-                if length >= LARGE_REQUEST_BYTES || slices::are_many(args) || self.is_large_exec(spec) =>
+                if length >= LARGE_REQUEST_BYTES
+                    || slices::are_many(spec, args)
+                    || self.is_large_exec(spec) =>
             {
                 Fate::Left(After::Large(spec, length))
             }

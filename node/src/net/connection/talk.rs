@@ -1,8 +1,8 @@
 //! The buffers of a connection and its socket.
 //!
 //! For: writing replies, waiting for requests, and closing on those who are silent or read nothing.
-//! Not here: what is read and written (`connection`), turns and room for long requests (`line`, `large`), messages of
-//! channels (`pubsub`).
+//! Not here: what is read and written (`connection`), turns and room for long requests (`line`, `large`), writes that
+//! wait (`jam`), messages of channels (`pubsub`).
 
 use std::io;
 use std::pin::pin;
@@ -12,13 +12,13 @@ use bytes::{BufMut, BytesMut};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncReadExt;
 
-use super::{Connection, Due, READ_BYTES};
+use super::jam::Jam;
+use super::{Connection, Due, READ_BYTES, Until};
 use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::client::{BUFFERS_KEPT, Rest};
 use crate::net::clients::{Client, Flag};
 use crate::net::intake::Turn;
-use crate::net::large::write_all;
 
 /// A buffer that has grown beyond this is given back when it is empty.
 pub(super) const KEPT_BUFFER_BYTES: usize = 64 << 10;
@@ -37,12 +37,16 @@ pub(super) enum Heard {
 
 impl Connection {
     /// Writes replies, unless there are more than may wait for a client.
-    pub(super) async fn write(&mut self) -> io::Result<()> {
-        let is_large = self.output.len() > KEPT_BUFFER_BYTES;
-        if is_large && self.owes_too_much() {
+    pub(super) async fn write(&mut self, until: Until) -> io::Result<()> {
+        let bytes = self.output.len() + self.jam.unsent.bytes();
+        let is_large = bytes > KEPT_BUFFER_BYTES;
+        if is_large
+            && (1..bytes).contains(&self.node.config().limits.client_output_buffer_limit.replies().hard)
+        {
+            self.node.stats.of(worker_number()).add(Counter::OutputOverruns, 1);
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        self.write_out().await?;
+        self.write_out(until).await?;
         if is_large {
             // It may have read for long.
             self.place.client.heard(self.node.clock().now());
@@ -51,20 +55,15 @@ impl Connection {
     }
 
     /// Writes what is in the output buffer.
-    pub(in crate::net) async fn write_out(&mut self) -> io::Result<()> {
-        if self.write_at_once()? {
+    pub(in crate::net) async fn write_out(&mut self, until: Until) -> io::Result<()> {
+        if self.jam.unsent.bytes() == 0 && self.write_at_once()? {
             return Ok(());
         }
         if self.queued_bytes() > 0 {
             self.step_aside();
         }
         let bytes = self.output.len();
-        self.place.client.set_buffers(self.input.len(), bytes);
-        if self.output.is_flat() {
-            Box::pin(write_all(&mut self.socket, &self.place.client, &[self.output.copied()])).await?;
-        } else {
-            Box::pin(self.write_pieces()).await?;
-        }
+        Box::pin(self.write_slowly(until)).await?;
         self.end_write(bytes);
         Ok(())
     }
@@ -117,7 +116,7 @@ impl Connection {
     pub(super) fn is_at_rest(&self) -> bool {
         let client = &self.place.client;
         let is_needed = client.is_killed() || client.has_messages() || self.listens();
-        let is_midway = self.turn.is_some() || self.skipped.is_some();
+        let is_midway = self.turn.is_some() || self.skipped.is_some() || self.jam.unread.bytes() > 0;
         self.input.is_empty() && self.input.capacity() > 0 && !is_midway && !is_needed
     }
 
@@ -133,7 +132,7 @@ impl Connection {
             Ok(0) | Err(_) => Due::End,
             Ok(count) => {
                 self.count_read(count);
-                Due::Run
+                if self.may_read_on() { Due::ReadOn } else { Due::Run }
             }
         })
     }
@@ -143,7 +142,7 @@ impl Connection {
         self.place.client.set_rest(Rest::Not);
     }
 
-    fn count_read(&self, bytes: usize) {
+    pub(super) fn count_read(&self, bytes: usize) {
         let stats = self.node.stats.of(worker_number());
         stats.add_own(Counter::Reads, 1);
         stats.add_own(Counter::BytesIn, bytes as u64);
@@ -204,6 +203,11 @@ impl Connection {
 
     /// Waits until the client has sent something, or the connection is woken.
     pub(super) async fn listen(&mut self) -> io::Result<Heard> {
+        if self.jam.unread.bytes() > 0 {
+            tokio::task::coop::consume_budget().await;
+            let most = self.make_room().await;
+            return Ok(Heard::Bytes(self.read_spooled(most)));
+        }
         if self.input.capacity() == 0 {
             let ready = async { self.socket.readable().await.map(|()| Heard::Ready) };
             return rest_until(&self.place.client, Rest::WithoutBuffers, ready).await;
@@ -223,7 +227,8 @@ impl Connection {
         let silent = self.node.clock().now().since(client.last_used());
         // Those who listen may be silent for as long as they like.
         let timeout = self.node.live.timeout().filter(|_| !client.has_flag(Flag::Subscribed));
-        if silent >= BUFFERS_KEPT && self.input.is_empty() {
+        if silent >= BUFFERS_KEPT && self.input.is_empty() && self.jam.unread.bytes() == 0 {
+            self.jam = Jam::default();
             self.input = BytesMut::new();
             self.output = Rope::new();
             self.batch.give_back_buffers();

@@ -61,7 +61,7 @@ pub(super) struct Unsent {
 }
 
 /// The longest is that of a command that waits.
-type Head = SmallVec<[u8; REQUEST_HEADER_BYTES + 17]>;
+type Head = SmallVec<[u8; REQUEST_HEADER_BYTES + 13]>;
 
 impl Unsent {
     fn new(id: u64, kind: u8, behind_id: &[&[u8]], requests: Rope) -> Self {

@@ -15,6 +15,8 @@ use korum_protocol::resp::{Args, Request, RequestParser};
 
 use super::super::ahead::{Ahead, Next, short_requests};
 use super::super::measure::{Measure, note_late};
+use super::super::peer::Frame;
+use super::PORTION;
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::{Batch, Caller, reader, short};
 use crate::executor::aside_if;
@@ -35,22 +37,27 @@ pub(super) struct Requests {
     pub id: u64,
     caller: Caller,
     body: Bytes,
+    /// Behind so many bytes of replies none is run; more than 0.
+    portion: usize,
     /// It came in pieces, and is an allocation of its own.
     is_large: bool,
 }
 
 impl Requests {
     /// Reads its head.
-    pub(super) fn of(mut body: Bytes, peer: NodeId) -> Result<Self, String> {
+    pub(super) fn of(node: &Node, Frame { kind, mut body, .. }: Frame, peer: NodeId) -> Result<Self, String> {
         let is_large = body.len() > PIECE_BYTES;
         let id = body.try_get_u64().map_err(|error| error.to_string())?;
         let mut caller = [0; CALLER_BYTES];
         body.try_copy_to_slice(&mut caller).map_err(|error| error.to_string())?;
         let caller = Caller::forwarded(caller, peer).ok_or("unknown kind of caller")?;
+        let wished =
+            if kind == PORTION { body.try_get_u32().map_err(|error| error.to_string())? } else { u32::MAX };
+        let portion = (wished as usize).clamp(1, node.whole_portion());
         if body.is_empty() {
             return Err("a frame without requests".into());
         }
-        Ok(Self { id, caller, body, is_large })
+        Ok(Self { id, caller, body, portion, is_large })
     }
 
     /// Would others wait while it is parsed? Then it is for [`Self::parse_and_run`].
@@ -112,7 +119,7 @@ impl Requests {
         let (caller, body) = (self.caller, &self.body[..]);
         while batch.input_end() < body.len() {
             let (start, view) = (batch.input_end(), node.view_guard());
-            let goes_on = !takes_no_more(node, batch) && !batch.is_tired(node);
+            let goes_on = !self.takes_no_more(batch) && !batch.is_tired(node);
             if goes_on && !node.live.measures(true) && batch.takes_short_rows(caller) {
                 let mut requests = short::Requests::new();
                 short_requests(body, start, usize::MAX, &mut requests);
@@ -148,7 +155,7 @@ impl Requests {
     ) {
         // Nobody would send a message again.
         let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
-        let hands_back = takes_no_more(node, batch) || is_sent_again && batch.is_tired(node);
+        let hands_back = self.takes_no_more(batch) || is_sent_again && batch.is_tired(node);
         batch.open(request, self.caller);
         if hands_back {
             return batch.hand_back();
@@ -162,6 +169,11 @@ impl Requests {
             let whose = || ("forwarded".to_owned(), String::new());
             batch.took(measure.end(node, args, || spec.ok(), whose));
         }
+    }
+
+    /// What comes behind something that is handed back is handed back too: it would overtake it.
+    fn takes_no_more(&self, batch: &Batch) -> bool {
+        batch.is_handed_back() || batch.is_closed() || batch.reply_bytes() >= self.portion
     }
 
     /// Waits for all that the answers of their batch depend on; `scratch` is what they were given to run.
@@ -186,9 +198,4 @@ impl Requests {
     pub(super) fn discard(self, node: &Node) {
         node.discard(Some(self.body).filter(|_| self.is_large).into_iter().collect());
     }
-}
-
-/// What comes behind something that is handed back is handed back too: it would overtake it.
-fn takes_no_more(node: &Node, batch: &Batch) -> bool {
-    batch.is_handed_back() || batch.is_closed() || batch.reply_bytes() >= node.live.forwarded_reply_bytes()
 }

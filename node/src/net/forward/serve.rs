@@ -112,7 +112,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
             let is_small = frame.body.len() <= SPARE_BYTES;
             let used = spare.take().or_else(|| returned.try_recv().ok());
             let mut batch = used.unwrap_or_else(|| Box::new(Batch::new(random()).within(tenure.clone())));
-            let requests = Requests::of(frame.body, peer.node)?;
+            let requests = Requests::of(&node, frame, peer.node)?;
             let is_put_off = requests.is_lengthy();
             if !is_put_off {
                 requests.run(&node, &mut batch, None)?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use korum_protocol::peer::piece::Begun;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{BRIM_LOOK, Inlet, OUT_OF_MEMORY, Room};
+use super::{BRIM_LOOK, Inlet, OUT_OF_MEMORY, Passing, Room};
 use crate::node::Node;
 
 /// Values of which nothing has come for so long do not count, until more comes: their sender may be gone.
@@ -103,6 +103,7 @@ impl<N: Deref<Target = Node>> Drop for Coming<N> {
 /// The long frames of one connection that are not whole yet.
 pub struct Arrivals {
     coming: Coming,
+    passing: Passing<Arc<Node>>,
     /// Bytes that were announced and that had come at the last note.
     seen: (usize, usize),
     /// When that was news.
@@ -114,7 +115,13 @@ impl Arrivals {
     /// None so far.
     #[must_use]
     pub fn at(node: &Arc<Node>, inlet: Inlet) -> Self {
-        Self { coming: Coming::new(node, 0), seen: (0, 0), heard: Instant::now(), inlet }
+        Self {
+            coming: Coming::new(node, 0),
+            passing: Passing::new(Arc::clone(node)),
+            seen: (0, 0),
+            heard: Instant::now(),
+            inlet,
+        }
     }
 
     /// These are under way now; true if room is missing for one that is new.
@@ -124,8 +131,8 @@ impl Arrivals {
         if seen == self.seen {
             return false;
         }
-        let (_, come) = std::mem::replace(&mut self.seen, seen);
-        self.coming.node.limit.in_transit.fetch_add((seen.1 as u64).wrapping_sub(come as u64), Relaxed);
+        self.seen = seen;
+        self.passing.set(seen.1);
         self.heard = Instant::now();
         self.coming.set(seen.0)
     }
@@ -161,11 +168,5 @@ impl Arrivals {
     pub async fn lapse(&mut self) {
         sleep_until(self.heard + LAPSE).await;
         self.coming.set(0);
-    }
-}
-
-impl Drop for Arrivals {
-    fn drop(&mut self) {
-        self.note(std::iter::empty());
     }
 }

@@ -1,22 +1,23 @@
-//! Long answers on their way from one node to another.
+//! Long frames on their way from one node to another.
 //!
 //! For: telling them apart from what the allocator loses on data, so that they push none out.
-//! Not here: those that a client of this node holds (`net::hoard`), values that will be stored (`coming`).
+//! Not here: those that a client of this node holds (`net::hoard`), room for values that will be stored (`coming`).
 
+use std::ops::Deref;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::node::Node;
 
-/// Bytes of answers that one connection holds, until this is dropped.
-pub struct Passing<'a> {
-    node: &'a Node,
+/// Bytes of them that one connection holds, until this is dropped.
+pub struct Passing<N: Deref<Target = Node>> {
+    node: N,
     bytes: u64,
 }
 
-impl<'a> Passing<'a> {
+impl<N: Deref<Target = Node>> Passing<N> {
     /// None yet.
     #[must_use]
-    pub fn new(node: &'a Node) -> Self {
+    pub fn new(node: N) -> Self {
         Self { node, bytes: 0 }
     }
 
@@ -29,7 +30,7 @@ impl<'a> Passing<'a> {
     }
 }
 
-impl Drop for Passing<'_> {
+impl<N: Deref<Target = Node>> Drop for Passing<N> {
     fn drop(&mut self) {
         self.set(0);
     }
