@@ -1,5 +1,8 @@
 //! Long pipelines: of clients that read late or never, and between nodes that are far from each other.
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::thread;
 use std::time::Duration;
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
@@ -9,6 +12,8 @@ use korum_tests::harness::{alone, wait};
 
 /// More than the sockets of both sides hold, bytes.
 const MUCH: usize = 48 << 20;
+/// Between the reads of a slow client: each time its replies stand still.
+const SLOW_PAUSE: Duration = Duration::from_millis(200);
 
 fn patient(cluster: &Cluster, node: usize) -> Connection {
     let client = cluster.client(node);
@@ -61,12 +66,35 @@ fn writes_run_though_no_reply_is_read_and_all_replies_come_before_a_command_wait
 #[test]
 fn who_asks_without_end_and_reads_nothing_is_closed_by_either_limit() {
     let _alone = alone();
-    for limit in ["--client-query-buffer-limit", "--maxmemory-clients"] {
+    let ask = |limit| {
         let cluster = Cluster::start_with(1, &[limit, "8mb"]);
         let (mut client, reads) = (jammed(&cluster), request("GET long").repeat(10_000));
-        wait::so("it is closed", || client.send(&reads).is_err());
+        assert!((0..4 * MUCH / reads.len()).any(|_| client.send(&reads).is_err()), "{limit}");
         wait::so("it is gone", || cluster.client(0).figure("connected_clients") == 1);
-    }
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| ask("--client-query-buffer-limit"));
+        ask("--maxmemory-clients");
+    });
+}
+
+#[test]
+fn who_asks_without_end_and_reads_slowly_is_slowed_down() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--client-query-buffer-limit", "8mb"]);
+    assert!(cluster.client(0).call(&format!("SET k {}", "v".repeat(1000))).expect("SET").is_ok());
+    let stream = TcpStream::connect(("127.0.0.1", cluster.ports_without(1)[0])).expect("a connection");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let (reads, mut room) = (request("GET k").repeat(10_000), vec![0; 1 << 20]);
+    let outcome = thread::scope(|scope| {
+        scope.spawn(|| while (&stream).write_all(&reads).is_ok() {});
+        let outcome = (0..15).try_for_each(|_| {
+            thread::sleep(SLOW_PAUSE);
+            (&stream).read_exact(&mut room)
+        });
+        outcome.and(stream.shutdown(Shutdown::Both))
+    });
+    outcome.expect("it stays connected");
 }
 
 #[test]

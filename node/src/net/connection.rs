@@ -28,8 +28,7 @@ use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
-use self::jam::Jam;
-pub(super) use self::jam::Until;
+use self::jam::{Jam, Until};
 pub(super) use self::line::Refusal;
 use self::relay::Luck;
 use self::round::Seat;
@@ -199,7 +198,13 @@ impl Connection {
                     due = self.answer(taken).await?;
                     effort.rest().await;
                 }
-                Due::Write => due = if self.reply(Until::Unread(1)).await? { Due::Read } else { Due::End },
+                Due::Write => {
+                    due = if self.reply(self.until_outrun(READ_BYTES, true)).await? {
+                        Due::Read
+                    } else {
+                        Due::End
+                    }
+                }
                 Due::End => return Ok(()),
             }
         }
@@ -230,7 +235,8 @@ impl Connection {
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
-                if self.jam.unsent.bytes() > 0 && between::may_wait_for_others(spec) {
+                if between::may_wait_for_others(spec) {
+                    self.narrow();
                     self.write(Until::Sent).await?;
                 }
                 let request = self.take_request(length);
@@ -256,10 +262,10 @@ impl Connection {
         }
         self.session.closing |= matches!(after, After::Close);
         let is_through = matches!(after, After::Continue) && (used == 0 || self.input.is_empty());
-        if is_through {
+        let is_paused = matches!(after, After::Paused);
+        if is_through || is_paused {
             self.narrow();
         }
-        let is_paused = matches!(after, After::Paused);
         if !self.reply(if is_paused { Until::Sent } else { self.until_outrun(used, is_through) }).await? {
             return Ok(Due::End);
         }

@@ -13,7 +13,7 @@ use korum_protocol::resp::Request;
 use korum_protocol::rope::Rope;
 
 use super::clients::Flag;
-use super::connection::{Connection, READ_BYTES, Refusal, Until};
+use super::connection::{Connection, READ_BYTES, Refusal};
 use super::spool::WRITE_BYTES;
 use crate::admin::stats::Counter;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
@@ -175,7 +175,7 @@ impl Connection {
             outbox.take(MESSAGES_BYTES, &mut self.output);
         }
         self.place.client.set_flag(Flag::Told, true);
-        self.write_out(Until::Sent).await?;
+        self.write_out(self.until_told()).await?;
         self.place.client.set_flag(Flag::Told, false);
         tokio::task::yield_now().await;
         Ok(())

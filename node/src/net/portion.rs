@@ -4,6 +4,8 @@
 //! slow readers, and with the batches that wait for other nodes, whose replies may all come at once.
 //! Not here: closing them all the same (`hoard`), keeping to a portion (`connection`, `dispatch::finish`).
 
+use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use crate::executor::worker_number;
@@ -21,41 +23,47 @@ const BUDGET_PART: u64 = 2;
 const FREE_PART: usize = 8;
 /// So many batches that wait share nothing yet.
 const COMPANY: usize = 2;
-/// Without that setting so much is much, bytes.
-const MUCH_BYTES: usize = 256 << 20;
 
 /// What the connections of a node hold.
 pub struct Portions {
     /// Bytes of those whose sockets take no more.
-    held: Count,
+    held: Arc<Count>,
     /// Batches that wait, of each worker.
     waiting: Box<[Count]>,
 }
 
 #[derive(Default)]
 #[repr(align(128))] // no line of a cache is shared with another
-struct Count(AtomicUsize);
+pub(super) struct Count(AtomicUsize);
 
 /// A part of such a count, until it is dropped.
-pub(super) struct Claim<'a> {
-    count: &'a Count,
+pub(super) struct Claim<C: Deref<Target = Count>> {
+    count: C,
     part: usize,
 }
+
+/// Bytes that a connection holds.
+pub(super) type Holding = Claim<Arc<Count>>;
 
 impl Portions {
     /// For so many workers.
     #[must_use]
     pub fn new(workers: usize) -> Self {
-        Self { held: Count::default(), waiting: (0..workers.max(1)).map(|_| Count::default()).collect() }
+        Self { held: Arc::default(), waiting: (0..workers.max(1)).map(|_| Count::default()).collect() }
     }
 
     /// A connection waits for its socket with so many bytes. Less than a portion touches nothing that workers share.
-    pub(super) fn hold(&self, bytes: usize) -> Option<Claim<'_>> {
-        (bytes >= PORTION_BYTES_MIN).then(|| Claim::of(&self.held, bytes))
+    pub(super) fn hold(&self, bytes: usize) -> Option<Holding> {
+        (bytes >= PORTION_BYTES_MIN).then(|| Claim::of(Arc::clone(&self.held), bytes))
+    }
+
+    /// Those of all.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held.0.load(Relaxed)
     }
 
     /// A batch of this worker waits.
-    pub(super) fn wait(&self) -> Claim<'_> {
+    pub(super) fn wait(&self) -> Claim<&Count> {
         Claim::of(&self.waiting[worker_number()], 1)
     }
 
@@ -66,13 +74,12 @@ impl Portions {
 
     /// Where clients may hold `budget` bytes, and 0 sets no limit.
     fn portion(&self, budget: u64) -> usize {
-        let Some(free) = self.free(budget) else { return PORTION_BYTES_MAX };
+        if budget == 0 {
+            return PORTION_BYTES_MAX;
+        }
+        let free = ((budget / BUDGET_PART) as usize).saturating_sub(self.held_bytes());
         let crowd = self.waiting().saturating_sub(1) * self.waiting.len();
         (free / FREE_PART / (1 + crowd / COMPANY)).clamp(PORTION_BYTES_MIN, PORTION_BYTES_MAX)
-    }
-
-    fn free(&self, budget: u64) -> Option<usize> {
-        (budget > 0).then(|| ((budget / BUDGET_PART) as usize).saturating_sub(self.held.0.load(Relaxed)))
     }
 }
 
@@ -89,21 +96,16 @@ impl Node {
             bytes => bytes.clamp(WHOLE_BYTES_MIN, PORTION_BYTES_MAX),
         }
     }
-
-    /// Would clients that do not read hold much with so many bytes more?
-    pub(super) fn is_much_for_clients(&self, bytes: usize) -> bool {
-        bytes >= self.portions.free(self.live.maxmemory_clients()).unwrap_or(MUCH_BYTES)
-    }
 }
 
-impl<'a> Claim<'a> {
-    fn of(count: &'a Count, part: usize) -> Self {
+impl<C: Deref<Target = Count>> Claim<C> {
+    fn of(count: C, part: usize) -> Self {
         count.0.fetch_add(part, Relaxed);
         Self { count, part }
     }
 }
 
-impl Drop for Claim<'_> {
+impl<C: Deref<Target = Count>> Drop for Claim<C> {
     fn drop(&mut self) {
         self.count.0.fetch_sub(self.part, Relaxed);
     }

@@ -13,7 +13,7 @@ use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use super::connection::READ_BYTES;
-use super::socket::IoSlices;
+use super::socket::{IoSlices, Socket};
 use crate::store::Garbage;
 
 /// Bytes written before other tasks of the thread get their turn: a reader on the same machine takes all that it is given.
@@ -97,6 +97,11 @@ impl Unsent {
         self.own_bytes + self.parcels.len() * PARCEL_BYTES
     }
 
+    /// Without what was handed over first; `None` if nothing waits.
+    pub(super) fn bytes_behind_first(&self) -> Option<usize> {
+        self.parcels.front().map(|first| self.bytes() - first.bytes)
+    }
+
     /// Takes all out of a rope.
     pub(super) fn push(&mut self, rope: &mut Rope) {
         let (bytes, copied_bytes) = (rope.len(), rope.copied().len());
@@ -134,6 +139,14 @@ impl Unsent {
         discard(first.pieces.drain(..).collect());
         self.parcels.pop_front();
         Poll::Ready(Ok(0))
+    }
+
+    /// As [`Socket::offer`], of the next piece.
+    pub(super) fn offer(&mut self, socket: &mut Socket) -> io::Result<usize> {
+        let Some(first) = self.parcels.front_mut() else { return Ok(0) };
+        let taken = first.next_slices().first().map_or(Ok(0), |slice| socket.offer(slice))?;
+        first.advance(taken);
+        Ok(taken)
     }
 
     /// All, since nobody will read it.

@@ -5,29 +5,34 @@
 //! Not here: the bytes (`spool`), writes that need not wait (`talk`), closing those who hold most (`hoard`).
 //!
 //! While replies move, nothing is read, so TCP slows a client down that asks faster than it reads. Once they stand still,
-//! requests are taken from the socket. They are run at once while replies are shorter than their requests, as those of writes
-//! are; else while they are more bytes than the replies that wait.
+//! requests are taken from the socket: the more, the longer that lasts, so the pauses of a slow reader do not add up.
+//! They are run at once while replies are shorter than their requests, as those of writes are.
 
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::Connection;
 use super::talk::KEPT_BUFFER_BYTES;
-use crate::admin::stats::Counter;
+use super::{Connection, READ_BYTES};
 use crate::env::Tick;
-use crate::executor::worker_number;
 use crate::net::client::Spooled;
 use crate::net::inflow::Inflow;
+use crate::net::portion::Holding;
 use crate::net::socket::Socket;
 use crate::net::spool::{Unread, Unsent, WRITE_BYTES};
 use crate::node::Node;
 
 /// After so long without a byte taken, replies stand still: little beside the time that a pipeline of megabytes takes.
 const STILL: Duration = Duration::from_millis(50);
-/// The same while clients hold much: one that reads slowly is better slowed down than closed.
-const STILL_IN_NEED: Duration = Duration::from_secs(2);
+/// For each byte that a connection holds they have to stand so much longer, ns: it takes 32 MB in a second.
+const STILL_BYTE_NANOS: u64 = 31;
+/// And so much longer before a limit is passed: a client that only pauses is better slowed down than closed.
+const STILL_AT_LIMIT: Duration = Duration::from_secs(10);
+/// Behind long replies, requests are run only when there are so many bytes of them,
+const AHEAD_BYTES: usize = 256 << 10;
+/// and so many times those of the replies behind the first.
+const AHEAD_TIMES: usize = 4;
 /// How often it is looked at what a client holds that reads slowly.
 const COUNT_ANEW: Duration = Duration::from_secs(1);
 
@@ -41,6 +46,9 @@ pub(super) struct Jam {
     counted: Tick,
     /// The client will send nothing more.
     has_ended: bool,
+    /// Of replies that its batch still has, during a write.
+    unfinished_bytes: usize,
+    claim: Option<Holding>,
 }
 
 /// When a write returns.
@@ -73,6 +81,10 @@ impl Jam {
         if sent.is_ready() || !may_read {
             return sent.map_ok(Step::Sent);
         }
+        // Linux wakes a writer only when a third of its buffer is free, which takes a slow reader seconds.
+        if let taken @ 1.. = self.unsent.offer(socket)? {
+            return Poll::Ready(Ok(Step::Sent(taken)));
+        }
         if matches!(until, Until::Unread(bytes) if self.unread.bytes() >= bytes) {
             return Poll::Ready(Ok(Step::Outrun));
         }
@@ -88,7 +100,19 @@ impl Connection {
     /// For the output buffer, which answers so many bytes of requests. `is_through`: the input has no whole one left.
     pub(super) fn until_outrun(&self, request_bytes: usize, is_through: bool) -> Until {
         let bytes = self.output.len();
-        Until::Unread(if bytes > request_bytes { bytes + self.jam.unsent.bytes() } else { is_through.into() })
+        if bytes > request_bytes {
+            let behind = self.jam.unsent.bytes_behind_first().map_or(0, |behind| behind + bytes);
+            Until::Unread(AHEAD_BYTES + AHEAD_TIMES * behind)
+        } else if is_through {
+            Until::Unread(1)
+        } else {
+            Until::Unread(0)
+        }
+    }
+
+    /// For messages in the output buffer: they hold up no requests that are run behind unread replies.
+    pub(in crate::net) fn until_told(&self) -> Until {
+        if self.jam.unsent.bytes() > 0 { self.until_outrun(READ_BYTES, true) } else { Until::Sent }
     }
 
     /// Writes the output buffer behind what waits already.
@@ -102,6 +126,8 @@ impl Connection {
         } else {
             self.jam.unsent.push(&mut self.output);
         }
+        self.jam.unfinished_bytes = self.batch.unfinished_bytes();
+        self.place.client.set_buffers(self.request_bytes(), self.jam.unfinished_bytes);
         // A long request that is under way waits for its client here as it does anywhere.
         let (mut turn, mut inflow) = (self.turn.take(), self.inflow.take());
         let written = match &mut turn {
@@ -112,16 +138,16 @@ impl Connection {
         if written.is_err() {
             self.node.discard(self.jam.unsent.take_garbage());
         }
+        self.jam.unfinished_bytes = 0;
         self.tell_spooled();
         written
     }
 
     async fn send(&mut self, until: Until) -> io::Result<()> {
-        let (held, mut unrested) = (self.batch.unfinished_bytes(), 0);
-        self.place.client.set_buffers(self.request_bytes(), held);
+        let mut unrested = 0;
         while self.jam.unsent.bytes() > 0 {
             self.tell_spooled();
-            match self.step(until, held).await? {
+            match self.step(until).await? {
                 Step::Sent(bytes) => {
                     self.jam.moved = self.node.clock().now();
                     unrested += bytes;
@@ -142,32 +168,40 @@ impl Connection {
         Ok(())
     }
 
-    /// `held`: bytes of replies that its batch still has.
-    async fn step(&mut self, until: Until, held: usize) -> io::Result<Step> {
+    async fn step(&mut self, until: Until) -> io::Result<Step> {
+        let (now, still) = (self.node.clock().now(), self.stillness_needed());
         let Self { jam, node, socket, place, session, .. } = self;
-        let now = node.clock().now();
         if now.since(jam.counted) >= COUNT_ANEW {
             jam.counted = now;
             jam.unsent.count_anew();
             place.client.set_shared_bytes(jam.unsent.bytes() - jam.unsent.own_bytes());
             return Ok(Step::Waited);
         }
-        let bytes = held + jam.unread.bytes() + jam.unsent.own_bytes();
-        let still = if node.is_much_for_clients(bytes) { STILL_IN_NEED } else { STILL };
         let left = still.saturating_sub(now.since(jam.moved));
         // Who is killed still gets what its socket takes at once.
         let may_read = left.is_zero() && session.authenticated && !place.client.is_killed();
         let pause = COUNT_ANEW.saturating_sub(now.since(jam.counted));
-        let wait = async {
-            let _held = node.portions.hold(bytes);
-            tokio::time::sleep(if left.is_zero() { pause } else { left.min(pause) }).await;
-        };
+        let pause = if left.is_zero() { pause } else { left.min(pause) };
         tokio::select! {
             biased;
             step = poll_fn(|context| jam.poll(node, socket, may_read, until, context)) => step,
             () = place.client.killed() => Err(io::ErrorKind::ConnectionAborted.into()),
-            () = wait => Ok(Step::Waited),
+            () = async { tokio::time::sleep(pause).await } => Ok(Step::Waited),
         }
+    }
+
+    fn stillness_needed(&self) -> Duration {
+        let (Jam { unread, unsent, .. }, node) = (&self.jam, &self.node);
+        let limits = [
+            (node.portions.held_bytes(), node.live.maxmemory_clients() as usize),
+            (unread.bytes(), node.live.client_query_buffer_limit()),
+            (unsent.bytes(), node.config().limits.client_output_buffer_limit.replies().hard),
+        ];
+        let parts = limits
+            .into_iter()
+            .filter(|(_, limit)| *limit > 0)
+            .map(|(bytes, limit)| bytes as f64 / limit as f64);
+        stillness(unread.bytes() + unsent.own_bytes(), parts.fold(0.0, f64::max))
     }
 
     fn bound_unread(&self) -> io::Result<()> {
@@ -176,7 +210,6 @@ impl Connection {
         }
         let address = self.place.client.address;
         tracing::warn!(%address, "closed a client that sends much and reads nothing (client-query-buffer-limit)");
-        self.node.stats.of(worker_number()).add(Counter::OutputOverruns, 1);
         Err(io::ErrorKind::ConnectionAborted.into())
     }
 
@@ -187,11 +220,21 @@ impl Connection {
         count
     }
 
-    fn tell_spooled(&self) {
-        let Jam { unread, unsent, .. } = &self.jam;
-        self.place.client.set_spooled(Spooled { requests: unread.bytes(), replies: unsent.own_bytes() });
-        if unsent.bytes() == 0 {
+    fn tell_spooled(&mut self) {
+        let (requests, replies) = (self.jam.unread.bytes(), self.jam.unsent.own_bytes());
+        self.place.client.set_spooled(Spooled { requests, replies });
+        if replies == 0 {
             self.place.client.set_shared_bytes(0);
         }
+        self.jam.claim = None;
+        self.jam.claim = self.node.portions.hold(requests + replies + self.jam.unfinished_bytes);
     }
+}
+
+/// For how long replies have to stand still before a connection takes more than the bytes that it holds; this `part` of the
+/// nearest limit is taken. The third power leaves pipelines far from a limit alone.
+fn stillness(bytes: usize, part: f64) -> Duration {
+    STILL
+        + Duration::from_nanos(bytes as u64 * STILL_BYTE_NANOS)
+        + STILL_AT_LIMIT.mul_f64(part.min(1.0).powi(3))
 }

@@ -13,9 +13,8 @@ use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 use tokio::sync::{Notify, oneshot};
 
-use super::{
-    Answer, Answers, CANCEL, FRAME_BYTES, ForwardError, GLANCE, Outcome, REQUEST_HEADER_BYTES, TOLD,
-};
+use super::{Answer, Answers, CANCEL, FRAME_BYTES, ForwardError, GLANCE, Outcome, TOLD};
+use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::track;
 use crate::executor::lock;
 use crate::net::peer::FrameReader;
@@ -60,8 +59,8 @@ pub(super) struct Unsent {
     pub(super) requests: Rope,
 }
 
-/// The longest is that of a command that waits.
-type Head = SmallVec<[u8; REQUEST_HEADER_BYTES + 13]>;
+/// The longest is that of a command that waits: three numbers, its caller and a flag.
+type Head = SmallVec<[u8; 3 * size_of::<u64>() + CALLER_BYTES + 1]>;
 
 impl Unsent {
     fn new(id: u64, kind: u8, behind_id: &[&[u8]], requests: Rope) -> Self {
