@@ -37,6 +37,7 @@ use super::ahead::Ahead;
 use super::clients::{Flag, Place};
 use super::inflow::Inflow;
 use super::intake::Turn;
+use super::large::LARGE_REQUEST_BYTES;
 use super::measure::note_late;
 use super::portion::PORTION_BYTES_MIN;
 use super::session::{PortKind, Session};
@@ -73,6 +74,8 @@ pub struct Connection {
     pub(super) session: Session,
     pub(super) parser: RequestParser,
     pub(super) input: BytesMut,
+    /// It was made for the request with which it begins, so that the value in that may keep it.
+    pub(super) is_fitted: bool,
     /// Of the long request with which the input begins, under a memory limit.
     pub(super) turn: Option<Turn>,
     /// The same, if that request is a large write.
@@ -158,6 +161,7 @@ impl Connection {
         let connection = Box::new(Self {
             parser: RequestParser::new(limits),
             input: BytesMut::new(),
+            is_fitted: false,
             turn: None,
             inflow: None,
             skipped: None,
@@ -249,7 +253,7 @@ impl Connection {
                 let request = self.take_request(length);
                 Box::pin(self.run_large(spec, request)).await;
                 // More of its kind would only be copied out of a wide buffer.
-                self.width.has_waited = false;
+                self.width.has_waited &= length < LARGE_REQUEST_BYTES;
                 self.end_request();
                 used += length;
             }

@@ -81,9 +81,14 @@ impl Write {
         })
     }
 
+    /// Will the store keep the buffer of the request, which has so many bytes, as its value?
+    pub fn keeps_buffer(self, bytes: usize) -> bool {
+        self.role == Role::Kept && Source::shares(self.longest, bytes)
+    }
+
     /// Bytes that it takes while it runs, beside the request, which has so many.
     pub fn scratch(self, bytes: usize) -> usize {
-        if self.role == Role::Kept && Source::shares(self.longest, bytes) {
+        if self.keeps_buffer(bytes) {
             return 0;
         }
         // The frame of an effect holds long strings, and copies short ones.

@@ -10,10 +10,11 @@ use bytes::{Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, key_positions};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Request;
-use korum_protocol::rope::Rope;
+use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
 use super::clients::Flag;
 use super::connection::{Connection, READ_BYTES, Refusal};
+use super::front::Write;
 use super::spool::WRITE_BYTES;
 use crate::admin::stats::Counter;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
@@ -23,7 +24,8 @@ use crate::executor::{aside_if, worker_number};
 use crate::store::Source;
 use crate::store::limit::Scratch;
 
-/// A request of so many bytes is a batch of its own, and its buffer may be kept as the value in it.
+/// A request of so many bytes is a batch of its own, and its buffer may be kept as the value in it. So is a shorter one
+/// that is little but a long value, if its buffer had to grow for it.
 pub(super) const LARGE_REQUEST_BYTES: usize = 256 << 10;
 /// Behind a large value there is room of this part of it for the rest of its request, such as `EX 60`.
 const TAIL_PART: usize = 128;
@@ -60,7 +62,10 @@ impl Connection {
     /// Requests of so many bytes have left the input. A buffer that has grown for them goes with them; that of a turn
     /// always, since its room is for the next one, of whichever client.
     pub(super) fn leave_buffer(&mut self, bytes: usize) {
-        if self.turn.is_some() || bytes >= LARGE_REQUEST_BYTES && self.input.len() <= bytes {
+        if std::mem::take(&mut self.is_fitted)
+            || self.turn.is_some()
+            || bytes >= LARGE_REQUEST_BYTES && self.input.len() <= bytes
+        {
             self.input = BytesMut::from(&self.input[..]);
         }
     }
@@ -201,7 +206,8 @@ impl Connection {
     async fn make_room_for_bytes(&mut self) -> usize {
         let (wanted, spare) = (self.parser.wanted(), self.input.capacity() - self.input.len());
         if wanted <= READ_BYTES {
-            let is_tail = self.input.len() + wanted >= LARGE_REQUEST_BYTES && spare >= wanted.max(1);
+            let is_tail = (self.is_fitted || self.input.len() + wanted >= LARGE_REQUEST_BYTES)
+                && spare >= wanted.max(1);
             if !is_tail && !self.rewind() {
                 self.grow(READ_BYTES).await;
             }
@@ -230,13 +236,17 @@ impl Connection {
             || spare >= READ_BYTES / 8
     }
 
-    /// Makes room for `more` bytes; for hardly more than the request, if they end a string that is most of a large one.
+    /// Makes room for `more` bytes; for hardly more than the request, if they end a string that is most of a long one.
     /// What is there is moved a little at a time.
     async fn grow(&mut self, more: usize) {
         let (come, wanted) = (self.input.len(), self.parser.wanted());
         let known = come + wanted;
-        let ends_value =
-            more >= wanted && known >= LARGE_REQUEST_BYTES && self.parser.string_bytes() > known / 2;
+        let string = self.parser.string_bytes();
+        let is_kept =
+            || string >= HELD_BYTES_MIN && Write::named(&self.input).is_some_and(|it| it.keeps_buffer(known));
+        let is_most = if known >= LARGE_REQUEST_BYTES { string > known / 2 } else { is_kept() };
+        let ends_value = more >= wanted && is_most;
+        self.is_fitted = ends_value;
         if !ends_value && come < GROWN_BYTES {
             return self.input.reserve(more);
         }

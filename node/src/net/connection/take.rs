@@ -334,6 +334,7 @@ impl Connection {
             }
             Ok(spec)
                 if length >= LARGE_REQUEST_BYTES
+                    || self.is_fitted && range.start == 0
                     || slices::are_many(spec, args)
                     || self.is_large_exec(spec) =>
             {

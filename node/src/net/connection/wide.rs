@@ -41,7 +41,8 @@ impl Connection {
 
     /// Reads what else has come, if that is so; never waits.
     pub(super) fn read_on(&mut self) {
-        let is_midway = || !self.ahead.is_empty() || self.turn.is_some() || self.skipped.is_some();
+        let is_midway =
+            || !self.ahead.is_empty() || self.is_fitted || self.turn.is_some() || self.skipped.is_some();
         if !self.may_read_on() || is_midway() || self.parser.extent().0 > WIDE_BYTES {
             return;
         }
