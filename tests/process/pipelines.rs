@@ -279,3 +279,18 @@ fn a_message_that_waits_for_a_write_is_not_overtaken_by_those_of_later_commands(
         );
     }
 }
+
+#[test]
+fn a_value_that_keeps_its_buffer_keeps_its_options_and_nothing_of_the_next_request() {
+    let cluster = Cluster::start(1);
+    let mut client = cluster.client(0);
+    for length in [(64 << 10) - 1, 64 << 10, 100_000, (256 << 10) - 50, 256 << 10] {
+        let [first, second] = ["a", "b"].map(|letter| letter.repeat(length));
+        let lines = [&format!("SET k {first} EX 1000"), "PERSIST k", &format!("SET k {second} GET"), "GET k"];
+        let replies = client.pipeline(&lines.map(words)).expect("replies");
+        assert!(
+            replies[1..] == [Reply::Integer(1), first.as_str().into(), second.as_str().into()],
+            "{length}"
+        );
+    }
+}

@@ -203,11 +203,8 @@ impl Connection {
                     effort.rest().await;
                 }
                 Due::Write => {
-                    due = if self.reply(self.until_outrun(READ_BYTES, true)).await? {
-                        Due::Read
-                    } else {
-                        Due::End
-                    }
+                    let until = self.until_outrun(READ_BYTES, true);
+                    due = if self.reply(until).await? { Due::Read } else { Due::End }
                 }
                 Due::End => return Ok(()),
             }
@@ -217,19 +214,7 @@ impl Connection {
     /// Answers a batch, and runs what has ended it.
     async fn answer(&mut self, Taken { consumed, after, .. }: Taken) -> io::Result<Due> {
         if !self.batch.is_empty() {
-            let input = std::mem::take(&mut self.input);
-            // Other tasks may have run since: the lease is looked at behind every pause.
-            let mut written = Ok(());
-            while !self.answer_batch(&input, self.node.clock().now()).await {
-                self.end_request();
-                // A batch runs to its end though its client is gone: that may not care for the replies to its writes.
-                if written.is_ok() {
-                    written = self.write(Until::Sent).await;
-                }
-                self.output.clear();
-            }
-            written?;
-            self.input = input;
+            self.answer_in_parts().await?;
         }
         self.input.advance(consumed);
         if consumed > 0 {
@@ -277,6 +262,23 @@ impl Connection {
             Box::pin(self.sit_out_pause()).await?;
         }
         Ok(if is_through { Due::Read } else { Due::Run })
+    }
+
+    /// Writes all parts of the replies of a batch but the last, which is left in the output buffer.
+    async fn answer_in_parts(&mut self) -> io::Result<()> {
+        let input = std::mem::take(&mut self.input);
+        // Other tasks may have run since: the lease is looked at behind every pause.
+        let mut written = Ok(());
+        while !self.answer_batch(&input, self.node.clock().now()).await {
+            self.end_request();
+            // A batch runs to its end though its client is gone: that may not care for the replies to its writes.
+            if written.is_ok() {
+                written = self.write(Until::Sent).await;
+            }
+            self.output.clear();
+        }
+        self.input = input;
+        written
     }
 
     /// Passes messages on until a pause of all clients is over, or this one is killed.

@@ -11,6 +11,7 @@ use korum_protocol::command::resolve::find;
 use korum_protocol::command::{CommandId, CommandSpec, ResolveError, resolve};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::{Args, Parsed, ReplyWriter, RequestError};
+use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::between::waits_for_others;
 use super::relay::{Relay, Written};
@@ -334,7 +335,7 @@ impl Connection {
             }
             Ok(spec)
                 if length >= LARGE_REQUEST_BYTES
-                    || self.is_fitted && range.start == 0
+                    || self.is_fitted && range.start == 0 && length >= HELD_BYTES_MIN
                     || slices::are_many(spec, args)
                     || self.is_large_exec(spec) =>
             {
