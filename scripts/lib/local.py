@@ -73,6 +73,7 @@ class Cluster:
         self.binary = None
         self.replication = None
         self.has_pages = False  # every new node gets an HTTP port
+        self.flags_of = lambda node: []  # further ones, which differ from node to node
         self.nodes = []
 
     # -- the state file ----------------------------------------------------------------------------
@@ -167,7 +168,7 @@ class Cluster:
             arguments += ["--replication", str(self.replication)]
         for seed in seeds:
             arguments += ["--join", f"127.0.0.1:{seed.port}"]
-        arguments += list(extra)
+        arguments += [*extra, *self.flags_of(node)]
         arguments += os.environ.get("KORUM_NODE_FLAGS", "").split()
         node.pid, node.started = process.spawn(arguments, self.log(node))
         self.save()

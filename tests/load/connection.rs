@@ -6,11 +6,14 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use korum_protocol::resp::decode::{Reply, ReplyDecoder, encode_request};
-use mio::net::TcpStream;
+use tokio_rustls::rustls::ClientConfig;
+
+use crate::wire::Wire;
 
 /// What a run awaits for; longer than any pause that it measures.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -27,7 +30,7 @@ pub enum Answer {
 
 /// A connection and the requests under way on it.
 pub struct Connection {
-    pub stream: TcpStream,
+    pub wire: Wire,
     pub node: usize,
     /// When each request that is not answered was sent or due, in order.
     pub under_way: VecDeque<u64>,
@@ -41,11 +44,9 @@ pub struct Connection {
 
 impl Connection {
     /// Connects, waiting.
-    pub fn open(port: u16, node: usize) -> Result<Self, String> {
-        let stream = plain(port)?;
-        stream.set_nonblocking(true).map_err(|error| error.to_string())?;
+    pub fn open(port: u16, node: usize, tls: Option<&Arc<ClientConfig>>) -> Result<Self, String> {
         Ok(Self {
-            stream: TcpStream::from_std(stream),
+            wire: Wire::over(plain(port)?, tls).map_err(|error| format!("port {port}: {error}"))?,
             node,
             under_way: VecDeque::new(),
             out: Vec::new(),
@@ -59,7 +60,7 @@ impl Connection {
     /// Writes as much as the socket takes.
     pub fn flush(&mut self) -> std::io::Result<()> {
         while self.written < self.out.len() {
-            match self.stream.write(&self.out[self.written..]) {
+            match self.wire.write(&self.out[self.written..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(count) => self.written += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
@@ -69,7 +70,10 @@ impl Connection {
         }
         self.out.clear();
         self.written = 0;
-        Ok(())
+        match self.wire.flush() {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
+            flushed => flushed,
+        }
     }
 
     /// Reads what is there and tells each answer.
@@ -79,7 +83,7 @@ impl Connection {
                 self.input.resize(self.filled * 2, 0);
             }
             let room = self.input.len() - self.filled;
-            let count = match self.stream.read(&mut self.input[self.filled..]) {
+            let count = match self.wire.read(&mut self.input[self.filled..]) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
@@ -99,7 +103,7 @@ impl Connection {
             }
             self.input.copy_within(at..self.filled, 0);
             self.filled -= at;
-            if count < room {
+            if count < room && self.wire.reads_all() {
                 return Ok(()); // more would wake us up again
             }
         }

@@ -28,7 +28,9 @@ pub fn run(options: &Options) -> Result<Value, String> {
     let owners = owners(&options.slots_of)?;
     let keys = share_out(options, &owners);
     let ports = &options.nodes;
-    let open = |number: usize| Connection::open(ports[number % ports.len()], number % ports.len());
+    let tls = options.authority.as_deref().map(crate::wire::trusting).transpose()?;
+    let open =
+        |number: usize| Connection::open(ports[number % ports.len()], number % ports.len(), tls.as_ref());
     let mut connections =
         (0..options.connections.max(ports.len())).map(open).collect::<Result<Vec<_>, _>>()?;
     if keys.iter().any(|keys| keys.count() == 0) {
@@ -93,7 +95,7 @@ impl<'a> Run<'a> {
         let mut poll = Poll::new()?;
         for (number, connection) in connections.iter_mut().enumerate() {
             poll.registry().register(
-                &mut connection.stream,
+                &mut connection.wire.stream,
                 Token(number),
                 Interest::READABLE | Interest::WRITABLE,
             )?;

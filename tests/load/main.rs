@@ -13,6 +13,7 @@ mod histogram;
 mod keys;
 mod options;
 mod pace;
+mod wire;
 
 use std::process::ExitCode;
 

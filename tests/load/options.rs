@@ -9,6 +9,7 @@ const HELP: &str = "usage: korum-load --nodes PORT[,PORT...] [options] | korum-l
   --nodes P,P       ports on 127.0.0.1 that are asked, connections shared out in turn
   --slots-of P,P    cluster port of each of them: where its slots are asked for with CLUSTER SLOTS
   --keys-of W       with --slots-of: `own` keys of the node that is asked, or `others`
+  --tls FILE        --nodes speak TLS, with certificates of this authority
   --test W          set (default), get, del, or mixed: one SET among four
   --keys N          how many keys there are (100000), 16 bytes each
   --from N          number of the first one (0)
@@ -59,6 +60,8 @@ pub struct Options {
     pub nodes: Vec<u16>,
     pub slots_of: Vec<u16>,
     pub keys_of: KeysOf,
+    /// File of the one that is trusted; no TLS without.
+    pub authority: Option<String>,
     pub test: Test,
     pub keys: u64,
     pub from: u64,
@@ -82,6 +85,7 @@ impl Default for Options {
             nodes: Vec::new(),
             slots_of: Vec::new(),
             keys_of: KeysOf::Any,
+            authority: None,
             test: Test::Set,
             keys: 100_000,
             from: 0,
@@ -135,6 +139,7 @@ impl Options {
                     _ => return None,
                 }
             }
+            "--tls" => self.authority = Some(value.to_owned()),
             "--test" => {
                 self.test = match value {
                     "set" => Test::Set,

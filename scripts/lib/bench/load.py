@@ -31,8 +31,10 @@ class Load:
 
     release = True
     binary = None  # found at the first use
+    tls = None
 
     def __init__(self, **options):
+        options.update(Load.tls.of_load(options["nodes"]) if Load.tls else {})
         Load.binary = Load.binary or build.load_binary(Load.release)
         self.child = subprocess.Popen([Load.binary, *words_of(options)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                       stderr=subprocess.STDOUT, text=True)

@@ -14,6 +14,7 @@ import time
 import build
 import process
 from bench import load
+from bench.tls import Tls
 from local import Cluster, Problem
 from resp import Connection, Disconnected, ReplyError
 
@@ -108,6 +109,7 @@ class Bench:
         self.ends = []
         self.loads = []
         load.Load.release = not options.debug
+        self.tls = load.Load.tls = Tls(self._path("tls")) if options.tls else None
 
     def __enter__(self):
         return self
@@ -162,6 +164,8 @@ class Bench:
         arguments = [program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", directory, *extra]
         if cluster:
             arguments += ["--cluster-enabled", "yes", "--cluster-node-timeout", "5000", "--repl-diskless-sync-delay", "0"]
+        if self.tls:
+            arguments += self.tls.of_theirs(port, port + BUS_ABOVE if cluster else None)
         one = Server(name, [port], [self._spawn(name, arguments, directory)])
         wait_for_pong(one, directory)
         return one
@@ -170,6 +174,8 @@ class Bench:
         """A cluster of Korum, ready."""
         cluster = Cluster(self._path("korum"))
         cluster.binary, cluster.replication = self.korum_binary(), replication
+        if self.tls:
+            cluster.flags_of = self.tls.of_node
         self.ends.append(cluster.stop)
         extra = [*extra, *(["--threads", str(threads)] if threads else [])]
         cluster.start(nodes, extra)

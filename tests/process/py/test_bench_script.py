@@ -115,6 +115,11 @@ class Runs(unittest.TestCase):
         self.assertIn("Redis server v=", said)
         self.assertIn("cores", told["machine"])
 
+    @unittest.skipUnless(shutil.which("openssl"), "openssl is not installed")
+    def test_path_with_tls(self):
+        _, told = self.script("--tls", "--rounds", 1, "--seconds", 0.1, "--keys", 100, "--size", 20000, "--depths", 16, "--connections", 2)
+        self.assertTrue(all(row[1] > 0 and row[2] > 0 for row in told["tables"][1]["rows"]), told)
+
     def test_threads(self):
         _, told = self.script("threads", "--rounds", 1, "--seconds", 0.1, "--keys", 2500)
         rows = told["tables"][0]["rows"]
@@ -130,6 +135,10 @@ class Runs(unittest.TestCase):
         [row] = told["tables"][0]["rows"]
         for keys in row[4:6]:
             self.assertTrue(500 < keys < 2000, row)
+
+    def test_expiry(self):
+        _, told = self.script("expiry", "--keys", 2000, "--span", 100, "--rounds", 1, "--seconds", 0.1)
+        self.assertEqual([0 <= row[3] < 1000 for row in told["tables"][0]["rows"]], [True, True], told)
 
     def test_memory(self):
         words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--refills", 1, "--rounds", 2, "--settle", 0.1, "--give-back", 0.1]

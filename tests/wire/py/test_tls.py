@@ -9,6 +9,7 @@ import unittest
 import support  # noqa: F401  (finds the modules below)
 
 import build
+import certificates
 import process
 from local import Cluster
 from resp import Connection, ReplyError
@@ -17,22 +18,6 @@ try:
     import redis
 except ImportError:
     redis = None
-
-
-def certificates(directory):
-    """ca.crt, and a certificate with its key for `node` and for `client`."""
-
-    def openssl(*words):
-        subprocess.run(["openssl", *words], cwd=directory, check=True, capture_output=True)
-
-    new = ["req", "-newkey", "rsa:2048", "-nodes"]
-    openssl(*new, "-x509", "-days", "2", "-subj", "/CN=tests", "-keyout", "ca.key", "-out", "ca.crt")
-    for name, usage in (("node", "serverAuth, clientAuth"), ("client", "clientAuth")):
-        with open(os.path.join(directory, "extensions"), "w") as file:
-            file.write(f"subjectAltName = IP:127.0.0.1\nextendedKeyUsage = {usage}\n")
-        openssl(*new, "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.csr")
-        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", "ca.crt", "-CAkey", "ca.key", "-CAcreateserial",
-                "-days", "2", "-extfile", "extensions", "-out", f"{name}.crt")
 
 
 @unittest.skipUnless(redis, "redis-py is not installed (scripts/test installs it)")
@@ -44,11 +29,10 @@ class Tls(unittest.TestCase):
     def setUpClass(cls):
         cls.directory = tempfile.mkdtemp(prefix="korum-test-")
         cls.addClassCleanup(shutil.rmtree, cls.directory, ignore_errors=True)
-        certificates(cls.directory)
+        certificates.make(cls.directory)
         cls.port, cls.cluster_port = process.free_ports(2)
         flags = ["--tls-port", str(cls.port), "--tls-cluster-port", str(cls.cluster_port)]
-        flags += ["--tls-cert-file", cls.file("node.crt"), "--tls-key-file", cls.file("node.key")]
-        flags += ["--tls-ca-cert-file", cls.file("ca.crt")]
+        flags += certificates.flags(cls.directory)
         cluster = Cluster(os.path.join(cls.directory, "cluster"))
         cluster.binary = build.node_binary(release=os.environ.get("KORUM_TEST_PROFILE") == "release")
         cls.addClassCleanup(cluster.stop)
