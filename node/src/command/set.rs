@@ -82,7 +82,7 @@ pub fn smembers(call: &mut Call<'_>) {
 
 /// Writes all members, not what is around them. Long ones are held on to.
 fn reply_members(reply: &mut ReplyWriter<'_>, set: SetRef<'_>) {
-    if set.is_table() {
+    if set.small().is_none() {
         (0..).map_while(|index| set.table_item(index)).for_each(|member| reply_item(reply, member));
     } else {
         set.iter().for_each(|member| reply_string(reply, member));

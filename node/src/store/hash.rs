@@ -12,7 +12,7 @@ use super::equal::are_equal;
 use super::gather::{Mover, Pieces};
 use super::item::Item;
 use super::members::Members;
-use super::packed::{Packed, PackedRef};
+use super::packed::{Packed, PackedRef, fits_flat};
 use super::text::Account;
 use super::value::ValueRef;
 use deadlines::Deadlines;
@@ -40,6 +40,8 @@ pub struct Hash {
 enum Form {
     /// Field, value, field, value …
     Packed(Packed),
+    /// The same of a table that is small. Clients and other nodes cannot tell it from one.
+    Flat(Packed),
     Table(Box<Table>),
 }
 
@@ -114,13 +116,35 @@ pub struct HashRef<'a> {
 #[derive(Clone, Copy, Debug)]
 enum FormRef<'a> {
     Packed(PackedRef<'a>),
+    Flat(PackedRef<'a>),
     Table(&'a Table),
 }
 
-impl<'a> From<PackedRef<'a>> for HashRef<'a> {
-    /// Of the items that [`HashRef::packed`] gives.
-    fn from(items: PackedRef<'a>) -> Self {
-        Self { form: FormRef::Packed(items), deadlines: None }
+/// A hash that is nothing but its items: field, value, field, value …
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SmallHash<'a> {
+    Packed(PackedRef<'a>),
+    Flat(PackedRef<'a>),
+}
+
+impl SmallHash<'_> {
+    /// An owned copy, in the room of this buffer.
+    pub fn copy_into(self, buffer: Vec<u8>) -> Hash {
+        let form = match self {
+            Self::Packed(items) => Form::Packed(items.copy_into(buffer)),
+            Self::Flat(items) => Form::Flat(items.copy_into(buffer)),
+        };
+        Hash { form, deadlines: None }
+    }
+}
+
+impl<'a> From<SmallHash<'a>> for HashRef<'a> {
+    fn from(small: SmallHash<'a>) -> Self {
+        let form = match small {
+            SmallHash::Packed(items) => FormRef::Packed(items),
+            SmallHash::Flat(items) => FormRef::Flat(items),
+        };
+        Self { form, deadlines: None }
     }
 }
 
@@ -129,12 +153,12 @@ impl<'a> HashRef<'a> {
         matches!(self.form, FormRef::Table(table) if table.fields.is_shared())
     }
 
-    /// Its items, if it is nothing but them: field, value, field, value …
-    #[must_use]
-    pub fn packed(self) -> Option<PackedRef<'a>> {
-        match self.form {
-            FormRef::Packed(packed) if self.deadlines.is_none() => Some(packed),
-            _ => None,
+    /// What it is, if it is small.
+    pub(super) fn small(self) -> Option<SmallHash<'a>> {
+        match (self.form, self.deadlines) {
+            (FormRef::Packed(items), None) => Some(SmallHash::Packed(items)),
+            (FormRef::Flat(items), None) => Some(SmallHash::Flat(items)),
+            (FormRef::Table(_), _) | (_, Some(_)) => None,
         }
     }
 
@@ -142,7 +166,8 @@ impl<'a> HashRef<'a> {
     #[must_use]
     pub fn to_hash(self) -> Hash {
         let form = match self.form {
-            FormRef::Packed(packed) => Form::Packed(packed.to_packed()),
+            FormRef::Packed(items) => Form::Packed(items.to_packed()),
+            FormRef::Flat(items) => Form::Flat(items.to_packed()),
             FormRef::Table(table) => Form::Table(Box::new(table.clone())),
         };
         Hash { form, deadlines: self.deadlines.cloned().map(Box::new) }
@@ -164,7 +189,7 @@ impl<'a> HashRef<'a> {
     #[must_use]
     pub fn total(self) -> usize {
         match self.form {
-            FormRef::Packed(packed) => packed.len() / 2,
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.len() / 2,
             FormRef::Table(table) => table.fields.len(),
         }
     }
@@ -218,13 +243,12 @@ impl<'a> HashRef<'a> {
     /// At most `count` of the fields whose deadline lies before `now_ms`, the earliest first.
     #[must_use]
     pub fn due(self, now_ms: u64, count: usize) -> Vec<std::sync::Arc<[u8]>> {
-        let due = self.deadlines.into_iter().flat_map(|deadlines| deadlines.due(now_ms));
-        due.take(count).cloned().collect()
+        self.deadlines.map_or_else(Vec::new, |deadlines| deadlines.due(now_ms, count))
     }
 
     fn find(self, field: &[u8]) -> Option<Item<'a>> {
         match self.form {
-            FormRef::Packed(packed) => {
+            FormRef::Packed(packed) | FormRef::Flat(packed) => {
                 let mut items = packed.iter();
                 while let (Some(found), Some(value)) = (items.next(), items.next()) {
                     if are_equal(found, field) {
@@ -251,7 +275,9 @@ impl<'a> HashRef<'a> {
 
     fn at(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
         match self.form {
-            FormRef::Packed(packed) => packed.get(2 * index).zip(packed.get(2 * index + 1).map(Item::Plain)),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => {
+                packed.get(2 * index).zip(packed.get(2 * index + 1).map(Item::Plain))
+            }
             FormRef::Table(table) => table.fields.get(index).map(Field::parts),
         }
     }
@@ -267,15 +293,15 @@ impl<'a> HashRef<'a> {
     #[must_use]
     pub fn index_of(self, field: &[u8]) -> Option<usize> {
         match self.form {
-            FormRef::Packed(packed) => packed.position(field, 2),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.position(field, 2),
             FormRef::Table(table) => table.fields.find(field),
         }
     }
 
-    /// Whether it is not packed (any more).
+    /// Whether it is a table, flat or not.
     #[must_use]
     pub fn is_table(self) -> bool {
-        matches!(self.form, FormRef::Table(_))
+        !matches!(self.form, FormRef::Packed(_))
     }
 
     /// Fields and values, in the hash's order.
@@ -301,7 +327,7 @@ impl<'a> HashRef<'a> {
 
     fn all_items(self) -> impl Iterator<Item = (&'a [u8], Item<'a>)> {
         let (packed, table) = match self.form {
-            FormRef::Packed(packed) => (Some(packed.iter()), None),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => (Some(packed.iter()), None),
             FormRef::Table(table) => (None, Some(table.fields.iter())),
         };
         let pairs = packed
@@ -316,7 +342,7 @@ impl<'a> HashRef<'a> {
     pub fn scan(self, cursor: u64, count: usize) -> Scan {
         match self.form {
             FormRef::Packed(_) => Scan::whole(self.total()),
-            FormRef::Table(table) => Scan::downwards(table.fields.len(), cursor, count),
+            FormRef::Flat(_) | FormRef::Table(_) => Scan::downwards(self.total(), cursor, count),
         }
     }
 
@@ -324,7 +350,7 @@ impl<'a> HashRef<'a> {
     #[must_use]
     pub fn item_bytes(self) -> usize {
         match self.form {
-            FormRef::Packed(packed) => packed.bytes().len(),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.bytes().len(),
             FormRef::Table(table) => table.texts.lengths,
         }
     }
@@ -335,7 +361,7 @@ impl<'a> HashRef<'a> {
         match self.form {
             FormRef::Packed(_) if self.deadlines.is_some() => "listpackex",
             FormRef::Packed(_) => "listpack",
-            FormRef::Table(_) => "hashtable",
+            FormRef::Flat(_) | FormRef::Table(_) => "hashtable",
         }
     }
 }
@@ -349,7 +375,8 @@ impl Collection for Hash {
 
     fn view(&self) -> HashRef<'_> {
         let form = match &self.form {
-            Form::Packed(packed) => FormRef::Packed(packed.as_ref()),
+            Form::Packed(items) => FormRef::Packed(items.as_ref()),
+            Form::Flat(items) => FormRef::Flat(items.as_ref()),
             Form::Table(table) => FormRef::Table(table),
         };
         HashRef { form, deadlines: self.deadlines.as_deref() }
@@ -362,12 +389,6 @@ impl Collection for Hash {
     fn shared(found: HashRef<'_>) -> Option<Self> {
         // Deadlines of fields are copied.
         found.deadlines().is_none().then(|| found.to_hash())
-    }
-}
-
-impl From<Packed> for Hash {
-    fn from(items: Packed) -> Self {
-        Self { form: Form::Packed(items), deadlines: None }
     }
 }
 
@@ -388,9 +409,7 @@ impl Hash {
     /// An empty one that never was packed.
     #[must_use]
     pub fn table() -> Self {
-        let mut hash = Self::default();
-        hash.unpack();
-        hash
+        Self { form: Form::Flat(Packed::default()), deadlines: None }
     }
 
     /// Does what a primary did.
@@ -416,54 +435,59 @@ impl Hash {
         if deadline_ms.is_none() && self.deadlines.is_none() {
             return;
         }
-        let deadlines = self.deadlines.get_or_insert_default();
-        deadlines.set(field, deadline_ms);
+        let (fields, deadlines) = (self.view().total(), self.deadlines.get_or_insert_default());
+        deadlines.set(field, deadline_ms, fields);
         if deadlines.is_empty() {
             self.deadlines = None;
         }
     }
 
     fn set(&mut self, field: &[u8], value: Item<'_>) {
-        if field.len().max(value.len()) > PACKED_ITEM_BYTES_MAX {
-            self.unpack();
+        if let Form::Packed(items) = &mut self.form
+            && field.len().max(value.len()) > PACKED_ITEM_BYTES_MAX
+        {
+            self.form = Form::Flat(std::mem::take(items));
         }
-        match &mut self.form {
-            Form::Packed(packed) => match packed.as_ref().position(field, 2) {
-                Some(index) => packed.replace(2 * index + 1, &value),
-                None => {
-                    packed.insert(packed.len(), [field, &value]);
-                    if packed.len() > 2 * PACKED_FIELDS_MAX {
-                        self.unpack();
-                    }
-                }
-            },
-            Form::Table(table) => table.set(field, value),
+        let is_flat = matches!(self.form, Form::Flat(_));
+        let items = match &mut self.form {
+            Form::Packed(items) | Form::Flat(items) => items,
+            Form::Table(table) => return table.set(field, value),
+        };
+        let index = items.as_ref().position(field, 2);
+        let fields = items.len() / 2 + usize::from(index.is_none());
+        let old =
+            || index.and_then(|index| items.get(2 * index + 1)).map_or(0, |old| field.len() + old.len());
+        let bytes = || items.bytes() - old() + field.len() + value.len();
+        let fits = if is_flat { fits_flat(fields, bytes()) } else { fields <= PACKED_FIELDS_MAX };
+        match index {
+            Some(index) if fits => items.replace(2 * index + 1, &value),
+            None if fits => items.insert(items.len(), [field, &value]),
+            _ => {
+                let mut table = Box::<Table>::default();
+                self.view().all_items().for_each(|(field, value)| table.set(field, value));
+                table.set(field, value);
+                self.form = Form::Table(table);
+            }
         }
     }
 
     fn delete(&mut self, field: &[u8]) {
+        let index = |items: &Packed| items.as_ref().position(field, 2);
         match &mut self.form {
-            Form::Packed(packed) => {
-                if let Some(index) = packed.as_ref().position(field, 2) {
-                    packed.remove(2 * index, 2);
-                }
-            }
+            Form::Packed(items) if let Some(index) = index(items) => items.remove(2 * index, 2),
+            Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 2),
+            Form::Packed(_) | Form::Flat(_) => {}
             Form::Table(table) => table.delete(field),
-        }
-    }
-
-    /// Becomes a table, in the same order.
-    fn unpack(&mut self) {
-        if let Form::Packed(_) = self.form {
-            let mut table = Box::<Table>::default();
-            self.view().all_items().for_each(|(field, value)| table.set(field, value));
-            self.form = Form::Table(table);
         }
     }
 
     /// Where its items are, while they are packed.
     pub(super) fn buffer_mut(&mut self) -> Option<&mut Vec<u8>> {
-        if let Form::Packed(packed) = &mut self.form { Some(packed.buffer_mut()) } else { None }
+        if let Form::Packed(packed) | Form::Flat(packed) = &mut self.form {
+            Some(packed.buffer_mut())
+        } else {
+            None
+        }
     }
 
     /// What it holds on the heap, itself included, bytes.
@@ -473,7 +497,7 @@ impl Hash {
         size_of::<Self>()
             + deadlines
             + match &self.form {
-                Form::Packed(packed) => packed.heap_bytes(),
+                Form::Packed(packed) | Form::Flat(packed) => packed.heap_bytes(),
                 Form::Table(table) => size_of::<Table>() + table.texts.heap + table.fields.heap_bytes(),
             }
     }
@@ -485,8 +509,12 @@ impl Pieces for Hash {
     }
 
     fn gather(&mut self, piece: usize, mover: &mut Mover) {
+        if let Some(deadlines) = self.deadlines.as_mut().filter(|_| piece == 0) {
+            mover.boxed(deadlines);
+            deadlines.gather(mover);
+        }
         match &mut self.form {
-            Form::Packed(packed) => packed.gather(mover),
+            Form::Packed(packed) | Form::Flat(packed) => packed.gather(mover),
             Form::Table(table) => {
                 if piece == 0 {
                     mover.boxed(table);

@@ -10,6 +10,7 @@
 //! The content of a collection is what `packed` and `int_set` have. Spare bytes are for values that were changed: while
 //! they have room, the next change does not move the entry.
 
+use super::hash::SmallHash;
 use super::int_set::IntSetRef;
 use super::packed::PackedRef;
 use super::set::SmallSet;
@@ -27,6 +28,8 @@ const HASH: u8 = 1;
 const LIST: u8 = 2;
 const SET: u8 = 3;
 const SORTED_SET: u8 = 4;
+const FLAT_HASH: u8 = 5;
+const FLAT_SET: u8 = 6;
 /// A set of integers, with the bytes of each added.
 const INTEGERS: u8 = 8;
 /// Bytes before the content of a value with a shape.
@@ -65,13 +68,17 @@ impl<'a> Inline<'a> {
             ValueRef::String(StringRef::Bytes(bytes)) => Some(Self::Bytes(bytes)),
             ValueRef::String(StringRef::Integer(number)) => Some(Self::Integer(number)),
             ValueRef::String(StringRef::Raw(bytes)) => Some(Self::Shaped(RAW, 0, bytes)),
-            ValueRef::Hash(hash) => packed(HASH, hash.packed()?),
+            ValueRef::Hash(hash) => match hash.small()? {
+                SmallHash::Packed(items) => packed(HASH, items),
+                SmallHash::Flat(items) => packed(FLAT_HASH, items),
+            },
             ValueRef::List(list) => packed(LIST, list.packed()?),
             ValueRef::Set(set) => match set.small()? {
                 SmallSet::Integers(integers) => {
                     Some(Self::Shaped(INTEGERS + integers.width() as u8, 0, integers.bytes()))
                 }
                 SmallSet::Packed(members) => packed(SET, members),
+                SmallSet::Flat(members) => packed(FLAT_SET, members),
             },
             ValueRef::SortedSet(set) => packed(SORTED_SET, set.packed()?),
             ValueRef::Stream(_) => None,
@@ -99,9 +106,11 @@ impl<'a> Inline<'a> {
         let packed = PackedRef::new(content, usize::from(count));
         match shape {
             RAW => ValueRef::String(StringRef::Raw(content)),
-            HASH => ValueRef::Hash(packed.into()),
+            HASH => ValueRef::Hash(SmallHash::Packed(packed).into()),
+            FLAT_HASH => ValueRef::Hash(SmallHash::Flat(packed).into()),
             LIST => ValueRef::List(packed.into()),
             SET => ValueRef::Set(SmallSet::Packed(packed).into()),
+            FLAT_SET => ValueRef::Set(SmallSet::Flat(packed).into()),
             SORTED_SET => ValueRef::SortedSet(packed.into()),
             integers => {
                 let integers = IntSetRef::new(content, usize::from(integers - INTEGERS));

@@ -14,6 +14,17 @@ use super::equal::are_equal;
 use super::gather::Mover;
 use super::workbench::trim;
 
+/// What is found by its name among so many takes no longer than in a hash table that is not in the processor's caches.
+const FLAT_GROUPS_MAX: usize = 32;
+/// About so many bytes: above that the allocator rounds up by nearly as much as a table takes.
+const FLAT_BYTES_MAX: usize = 1 << 10;
+
+/// Are so many named groups of items, of so many bytes, few enough to be kept *flat*: packed, in place of a hash table,
+/// which would take 400 bytes for itself?
+pub(super) fn fits_flat(groups: usize, bytes: usize) -> bool {
+    groups <= FLAT_GROUPS_MAX && bytes <= FLAT_BYTES_MAX
+}
+
 /// A sequence of byte strings. Equal if the items are.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Packed {
@@ -248,6 +259,16 @@ impl Packed {
         let end = self.place(index + count).map_or(self.bytes.len(), |(end, _)| end);
         self.splice(start, end - start, 0);
         self.len -= count as u32;
+    }
+
+    /// Removes the group with this number, of groups of so many items; the last one takes its place.
+    pub fn swap_remove(&mut self, number: usize, group: usize) {
+        self.remove(number * group, group);
+        if let Some((start, _)) = self.place(number * group)
+            && let Some((last, _)) = self.place(self.len() - group)
+        {
+            self.bytes[start..].rotate_left(last - start);
+        }
     }
 
     /// Splits off all items from `index` on.

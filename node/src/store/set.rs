@@ -14,7 +14,7 @@ use super::integer;
 use super::item::{Item, OwnedItem};
 use super::member::Member;
 use super::members::Members;
-use super::packed::{Packed, PackedRef};
+use super::packed::{Packed, PackedRef, fits_flat};
 use super::text::Account;
 use super::value::{StringRef, ValueRef};
 
@@ -33,6 +33,8 @@ pub struct Set(Form);
 enum Form {
     Integers(IntSet),
     Packed(Packed),
+    /// A table that is small. Clients and other nodes cannot tell it from one.
+    Flat(Packed),
     Table(Box<Table>),
 }
 
@@ -87,6 +89,7 @@ pub struct SetRef<'a>(FormRef<'a>);
 enum FormRef<'a> {
     Integers(IntSetRef<'a>),
     Packed(PackedRef<'a>),
+    Flat(PackedRef<'a>),
     Table(&'a Table),
 }
 
@@ -97,6 +100,8 @@ pub enum SmallSet<'a> {
     Integers(IntSetRef<'a>),
     /// Member, member …
     Packed(PackedRef<'a>),
+    /// The same of a table.
+    Flat(PackedRef<'a>),
 }
 
 impl SmallSet<'_> {
@@ -104,7 +109,8 @@ impl SmallSet<'_> {
     pub(super) fn copy_into(self, buffer: Vec<u8>) -> Set {
         Set(match self {
             Self::Integers(integers) => Form::Integers(integers.copy_into(buffer)),
-            Self::Packed(packed) => Form::Packed(packed.copy_into(buffer)),
+            Self::Packed(items) => Form::Packed(items.copy_into(buffer)),
+            Self::Flat(items) => Form::Flat(items.copy_into(buffer)),
         })
     }
 }
@@ -113,7 +119,8 @@ impl<'a> From<SmallSet<'a>> for SetRef<'a> {
     fn from(small: SmallSet<'a>) -> Self {
         Self(match small {
             SmallSet::Integers(integers) => FormRef::Integers(integers),
-            SmallSet::Packed(packed) => FormRef::Packed(packed),
+            SmallSet::Packed(items) => FormRef::Packed(items),
+            SmallSet::Flat(items) => FormRef::Flat(items),
         })
     }
 }
@@ -128,7 +135,8 @@ impl<'a> SetRef<'a> {
     pub fn small(self) -> Option<SmallSet<'a>> {
         match self.0 {
             FormRef::Integers(integers) => Some(SmallSet::Integers(integers)),
-            FormRef::Packed(packed) => Some(SmallSet::Packed(packed)),
+            FormRef::Packed(items) => Some(SmallSet::Packed(items)),
+            FormRef::Flat(items) => Some(SmallSet::Flat(items)),
             FormRef::Table(_) => None,
         }
     }
@@ -138,7 +146,8 @@ impl<'a> SetRef<'a> {
     pub fn to_set(self) -> Set {
         Set(match self.0 {
             FormRef::Integers(integers) => Form::Integers(integers.to_int_set()),
-            FormRef::Packed(packed) => Form::Packed(packed.to_packed()),
+            FormRef::Packed(items) => Form::Packed(items.to_packed()),
+            FormRef::Flat(items) => Form::Flat(items.to_packed()),
             FormRef::Table(table) => Form::Table(Box::new(table.clone())),
         })
     }
@@ -149,7 +158,7 @@ impl<'a> SetRef<'a> {
         match self.0 {
             FormRef::Integers(_) => 0,
             FormRef::Packed(_) => 1,
-            FormRef::Table(_) => 2,
+            FormRef::Flat(_) | FormRef::Table(_) => 2,
         }
     }
 
@@ -158,7 +167,7 @@ impl<'a> SetRef<'a> {
     pub fn len(self) -> usize {
         match self.0 {
             FormRef::Integers(integers) => integers.len(),
-            FormRef::Packed(packed) => packed.len(),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.len(),
             FormRef::Table(table) => table.members.len(),
         }
     }
@@ -176,7 +185,7 @@ impl<'a> SetRef<'a> {
             FormRef::Integers(integers) => {
                 integer::parse(member).is_some_and(|number| integers.contains(number))
             }
-            FormRef::Packed(packed) => packed.position(member, 1).is_some(),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.position(member, 1).is_some(),
             FormRef::Table(table) => table.members.find(member).is_some(),
         }
     }
@@ -195,7 +204,7 @@ impl<'a> SetRef<'a> {
     pub fn nth(self, index: usize) -> Option<StringRef<'a>> {
         match self.0 {
             FormRef::Integers(integers) => integers.get(index).map(StringRef::Integer),
-            FormRef::Packed(packed) => packed.get(index).map(StringRef::Bytes),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.get(index).map(StringRef::Bytes),
             FormRef::Table(table) => table.members.get(index).map(|member| StringRef::Bytes(member)),
         }
     }
@@ -211,26 +220,36 @@ impl<'a> SetRef<'a> {
     /// The member of a table with this index, held if it is long.
     #[must_use]
     pub fn table_item(self, index: usize) -> Option<Item<'a>> {
-        if let FormRef::Table(table) = self.0 { table.members.get(index).map(Member::item) } else { None }
+        match self.0 {
+            FormRef::Integers(_) | FormRef::Packed(_) => None,
+            FormRef::Flat(items) => items.get(index).map(Item::Plain),
+            FormRef::Table(table) => table.members.get(index).map(Member::item),
+        }
     }
 
     /// The index of a member of a table in the set's order.
     #[must_use]
     pub fn index_of(self, member: &[u8]) -> Option<usize> {
-        if let FormRef::Table(table) = self.0 { table.members.find(member) } else { None }
+        match self.0 {
+            FormRef::Integers(_) | FormRef::Packed(_) => None,
+            FormRef::Flat(items) => items.position(member, 1),
+            FormRef::Table(table) => table.members.find(member),
+        }
     }
 
-    /// Whether it is a table.
+    /// Whether it is a table, flat or not.
     #[must_use]
     pub fn is_table(self) -> bool {
-        matches!(self.0, FormRef::Table(_))
+        matches!(self.0, FormRef::Flat(_) | FormRef::Table(_))
     }
 
     /// All members, in the set's order.
     pub fn iter(self) -> impl Iterator<Item = StringRef<'a>> {
         let (integers, packed, table) = match self.0 {
             FormRef::Integers(integers) => (Some(integers.iter().map(StringRef::Integer)), None, None),
-            FormRef::Packed(packed) => (None, Some(packed.iter().map(StringRef::Bytes)), None),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => {
+                (None, Some(packed.iter().map(StringRef::Bytes)), None)
+            }
             FormRef::Table(table) => {
                 (None, None, Some(table.members.iter().map(|member| StringRef::Bytes(member))))
             }
@@ -239,12 +258,12 @@ impl<'a> SetRef<'a> {
         small.chain(table.into_iter().flatten())
     }
 
-    /// The next members of a walk, by their indexes; see [`Scan::downwards`]. A small set is walked in one step.
+    /// The next members of a walk, by their indexes; see [`Scan::downwards`]. One that is no table is walked in one step.
     #[must_use]
     pub fn scan(self, cursor: u64, count: usize) -> Scan {
         match self.0 {
             FormRef::Integers(_) | FormRef::Packed(_) => Scan::whole(self.len()),
-            FormRef::Table(table) => Scan::downwards(table.members.len(), cursor, count),
+            FormRef::Flat(_) | FormRef::Table(_) => Scan::downwards(self.len(), cursor, count),
         }
     }
 
@@ -254,7 +273,7 @@ impl<'a> SetRef<'a> {
         match self.0 {
             // An integer is written in digits.
             FormRef::Integers(integers) => 20 * integers.len(),
-            FormRef::Packed(packed) => packed.bytes().len(),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.bytes().len(),
             FormRef::Table(table) => table.texts.lengths,
         }
     }
@@ -265,7 +284,7 @@ impl<'a> SetRef<'a> {
         match self.0 {
             FormRef::Integers(_) => "intset",
             FormRef::Packed(_) => "listpack",
-            FormRef::Table(_) => "hashtable",
+            FormRef::Flat(_) | FormRef::Table(_) => "hashtable",
         }
     }
 }
@@ -280,7 +299,8 @@ impl Collection for Set {
     fn view(&self) -> SetRef<'_> {
         SetRef(match &self.0 {
             Form::Integers(integers) => FormRef::Integers(integers.as_ref()),
-            Form::Packed(packed) => FormRef::Packed(packed.as_ref()),
+            Form::Packed(items) => FormRef::Packed(items.as_ref()),
+            Form::Flat(items) => FormRef::Flat(items.as_ref()),
             Form::Table(table) => FormRef::Table(table),
         })
     }
@@ -308,9 +328,7 @@ impl Set {
     /// An empty one that never was small.
     #[must_use]
     pub fn table() -> Self {
-        let mut set = Self::default();
-        set.unpack();
-        set
+        Self(Form::Flat(Packed::default()))
     }
 
     /// Of members that all differ, so that none has to be looked for among the others.
@@ -355,8 +373,7 @@ impl Set {
                     }
                     return;
                 }
-                // As in Redis: what does not fit packed becomes a table at once.
-                None if fits_packed(integers.as_ref().len(), member) => {
+                None if integers.as_ref().len() < PACKED_MEMBERS_MAX => {
                     let texts: Vec<_> = integers.as_ref().iter().map(|number| number.to_string()).collect();
                     let mut packed = PackedRef::EMPTY.copy_into(std::mem::take(integers.buffer_mut()));
                     texts.iter().for_each(|text| packed.push(text.as_bytes()));
@@ -372,6 +389,15 @@ impl Set {
             if fits_packed(packed.len(), member) {
                 return packed.push(member);
             }
+            self.0 = Form::Flat(std::mem::take(packed));
+        }
+        if let Form::Flat(items) = &mut self.0 {
+            if items.as_ref().position(member, 1).is_some() {
+                return;
+            }
+            if fits_flat(items.len() + 1, items.bytes() + member.len()) {
+                return items.push(member);
+            }
             self.unpack();
         }
         if let Form::Table(table) = &mut self.0 {
@@ -380,35 +406,32 @@ impl Set {
     }
 
     fn remove(&mut self, member: &[u8]) {
+        let index = |items: &Packed| items.as_ref().position(member, 1);
         match &mut self.0 {
             Form::Integers(integers) => {
                 if let Some(number) = integer::parse(member) {
                     integers.remove(number);
                 }
             }
-            Form::Packed(packed) => {
-                if let Some(index) = packed.as_ref().position(member, 1) {
-                    packed.remove(index, 1);
-                }
-            }
+            Form::Packed(items) if let Some(index) = index(items) => items.remove(index, 1),
+            Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 1),
+            Form::Packed(_) | Form::Flat(_) => {}
             Form::Table(table) => table.remove(member),
         }
     }
 
-    /// Becomes a table, in the same order.
+    /// Becomes a table that is not flat, in the same order.
     fn unpack(&mut self) {
-        if !self.view().is_table() {
-            let mut table = Box::<Table>::default();
-            self.view().iter().for_each(|member| table.add(Item::Plain(member.spelled(&mut [0; 20]))));
-            self.0 = Form::Table(table);
-        }
+        let mut table = Box::<Table>::default();
+        self.view().iter().for_each(|member| table.add(Item::Plain(member.spelled(&mut [0; 20]))));
+        self.0 = Form::Table(table);
     }
 
     /// Where its members are, while it is small.
     pub(super) fn buffer_mut(&mut self) -> Option<&mut Vec<u8>> {
         match &mut self.0 {
             Form::Integers(integers) => Some(integers.buffer_mut()),
-            Form::Packed(packed) => Some(packed.buffer_mut()),
+            Form::Packed(packed) | Form::Flat(packed) => Some(packed.buffer_mut()),
             Form::Table(_) => None,
         }
     }
@@ -419,7 +442,7 @@ impl Set {
         size_of::<Self>()
             + match &self.0 {
                 Form::Integers(integers) => integers.heap_bytes(),
-                Form::Packed(packed) => packed.heap_bytes(),
+                Form::Packed(packed) | Form::Flat(packed) => packed.heap_bytes(),
                 Form::Table(table) => size_of::<Table>() + table.texts.heap + table.members.heap_bytes(),
             }
     }
@@ -438,7 +461,7 @@ impl Pieces for Set {
     fn gather(&mut self, piece: usize, mover: &mut Mover) {
         match &mut self.0 {
             Form::Integers(integers) => integers.gather(mover),
-            Form::Packed(packed) => packed.gather(mover),
+            Form::Packed(packed) | Form::Flat(packed) => packed.gather(mover),
             Form::Table(table) => {
                 if piece == 0 {
                     mover.boxed(table);

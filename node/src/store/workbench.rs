@@ -8,7 +8,7 @@ use std::mem::{replace, take};
 
 use super::allocator::fitting;
 use super::collection::Kind;
-use super::hash::Hash;
+use super::hash::{Hash, SmallHash};
 use super::int_set::IntSetRef;
 use super::list::List;
 use super::packed::PackedRef;
@@ -42,7 +42,7 @@ pub(super) fn lend(value: ValueRef<'_>) -> Value {
 pub(super) fn lend_empty(kind: Kind) -> Value {
     let none = PackedRef::EMPTY;
     lend(match kind {
-        Kind::Hash => ValueRef::Hash(none.into()),
+        Kind::Hash => ValueRef::Hash(SmallHash::Packed(none).into()),
         Kind::List => ValueRef::List(none.into()),
         Kind::Set => ValueRef::Set(SmallSet::Integers(IntSetRef::EMPTY).into()),
         Kind::SortedSet => ValueRef::SortedSet(none.into()),
@@ -104,7 +104,7 @@ impl Workbench {
                 raw.extend_from_slice(bytes);
                 Value::String(StringValue::Raw(raw))
             }
-            ValueRef::Hash(hash) => Value::Hash(boxed(hash.packed()?.copy_into(buffer()), &mut self.hash)),
+            ValueRef::Hash(hash) => Value::Hash(boxed(hash.small()?.copy_into(buffer()), &mut self.hash)),
             ValueRef::List(list) => Value::List(boxed(list.packed()?.copy_into(buffer()), &mut self.list)),
             ValueRef::Set(set) => Value::Set(boxed(set.small()?.copy_into(buffer()), &mut self.set)),
             ValueRef::SortedSet(set) => {

@@ -49,6 +49,21 @@ proptest! {
     }
 
     #[test]
+    fn a_flat_one_has_the_order_of_a_table(steps in proptest::collection::vec((0..3u8, 0..20u16, 0..90usize), 1..200)) {
+        let mut both = [Hash::table(), Hash { form: Form::Table(Box::default()), deadlines: None }];
+        for (kind, field, length) in steps {
+            let (field, value) = (&name(field)[..], &vec![kind; length][..]);
+            let change = if kind == 0 { HashChange::Delete { field } } else { HashChange::Set { field, value: value.into() } };
+            let [flat, table] = both.each_mut().map(|hash| {
+                hash.apply(&change);
+                let hash = hash.view();
+                (Vec::from_iter(hash.iter()), hash.index_of(field), hash.form(), hash.encoding(), hash.scan(0, 3).next)
+            });
+            prop_assert_eq!(flat, table);
+        }
+    }
+
+    #[test]
     fn a_walk_sees_what_stays(
         removed in proptest::collection::vec(0..700usize, 0..200),
         count in 1..100usize,

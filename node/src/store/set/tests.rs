@@ -16,6 +16,21 @@ fn member(kind: u8, number: u16) -> Vec<u8> {
 
 proptest! {
     #[test]
+    fn a_flat_one_has_the_order_of_a_table(steps in proptest::collection::vec((0..4u8, 0..3u8, 0..15u16), 1..200)) {
+        let mut both = [Set::table(), Set(Form::Table(Box::default()))];
+        for (what, kind, number) in steps {
+            let member = Item::Plain(&member(kind, number));
+            let [flat, table] = both.each_mut().map(|set| {
+                set.apply(&if what == 0 { SetChange::Remove { member } } else { SetChange::Add { member } });
+                let set = set.view();
+                let members = Vec::from_iter((0..).map_while(|index| set.table_item(index)));
+                (members, set.index_of(&member), set.form(), set.encoding(), set.scan(0, 3).next)
+            });
+            prop_assert_eq!(flat, table);
+        }
+    }
+
+    #[test]
     fn it_behaves_like_a_set(
         steps in proptest::collection::vec((0..5u8, 0..3u8, 0..700u16), 1..1500),
         kinds in 1..4u8,
