@@ -1,8 +1,9 @@
 //! The threads of a node.
 //!
 //! For: one runtime a worker thread, for connections and data, and one aside, on a thread that gives way to all others:
-//! copying partitions, and large values on replicas, for which few clients wait. The main thread accepts, adopts maps and
-//! keeps the memory limit; heartbeats and Raft have threads of their own (`cluster`), so that load never delays them.
+//! copying partitions, and large values on replicas, for which few clients wait. Greeters give way too, and shake hands with
+//! clients that speak TLS. The main thread accepts, adopts maps and keeps the memory limit; heartbeats and Raft have threads
+//! of their own (`cluster`), so that load never delays them.
 //! Not here: what runs on them.
 
 use std::cell::Cell;
@@ -173,20 +174,21 @@ impl Effort {
 pub struct Executor {
     workers: Vec<Handle>,
     aside: Handle,
+    greeters: Vec<Handle>,
     next: AtomicUsize,
     interpreters: Arc<Semaphore>,
     stop: watch::Sender<bool>,
 }
 
 impl Executor {
-    /// Starts `count` worker threads.
+    /// Starts `count` worker threads, and a greeter for every two if the node `greets` clients with TLS.
     ///
     /// # Errors
     /// When the system gives no thread or no poller.
     #[cfg(not(feature = "sim"))]
-    pub fn start(count: usize) -> io::Result<Arc<Self>> {
+    pub fn start(count: usize, greets: bool) -> io::Result<Arc<Self>> {
         let (stop, _) = watch::channel(false);
-        let start = |number: Option<usize>| {
+        let start = |name: String, number: Option<usize>| {
             let mut runtime = Builder::new_current_thread();
             runtime
                 .max_blocking_threads(BLOCKING_MAX)
@@ -195,7 +197,6 @@ impl Executor {
             let runtime = runtime.enable_all().build()?;
             let handle = runtime.handle().clone();
             let mut stopped = stop.subscribe();
-            let name = number.map_or("korum-aside".to_owned(), |number| format!("korum-worker-{number}"));
             let thread = std::thread::Builder::new().name(name).stack_size(STACK_BYTES);
             thread.spawn(move || {
                 match number {
@@ -208,10 +209,15 @@ impl Executor {
             })?;
             Ok::<Handle, io::Error>(handle)
         };
-        let workers = (0..count.max(1)).map(|number| start(Some(number))).collect::<io::Result<_>>()?;
-        let aside = start(None)?;
+        let worker = |number| start(format!("korum-worker-{number}"), Some(number));
+        let workers = (0..count.max(1)).map(worker).collect::<io::Result<_>>()?;
+        let aside = start("korum-aside".to_owned(), None)?;
+        let greeters = if greets { count.div_ceil(2) } else { 0 };
+        let greeters = (0..greeters)
+            .map(|number| start(format!("korum-greeter-{number}"), None))
+            .collect::<io::Result<_>>()?;
         let interpreters = Arc::new(Semaphore::new(count.max(1)));
-        Ok(Arc::new(Self { workers, aside, interpreters, next: AtomicUsize::new(0), stop }))
+        Ok(Arc::new(Self { workers, aside, greeters, interpreters, next: AtomicUsize::new(0), stop }))
     }
 
     /// Lets the present runtime be the only worker: in a simulation one thread runs everything.
@@ -219,10 +225,11 @@ impl Executor {
     /// # Errors
     /// Never.
     #[cfg(feature = "sim")]
-    pub fn start(_: usize) -> io::Result<Arc<Self>> {
+    pub fn start(_: usize, _: bool) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             workers: vec![Handle::current()],
             aside: Handle::current(),
+            greeters: Vec::new(),
             next: AtomicUsize::new(0),
             interpreters: Arc::new(Semaphore::new(1)),
             stop: watch::channel(false).0,
@@ -265,16 +272,22 @@ impl Executor {
         self.aside.spawn(task)
     }
 
+    /// Runs the handshake of the client with this id on a greeter; without one, aside.
+    pub fn greet(&self, id: u64, handshake: impl Future<Output = ()> + Send + 'static) {
+        let turn = (id as usize).checked_rem(self.greeters.len());
+        turn.map_or(&self.aside, |turn| &self.greeters[turn]).spawn(handshake);
+    }
+
     /// Waits for the right to run a lengthy script. As many have it as there are workers: more would share the processors,
     /// all come to their time limit, and each take an interpreter's memory.
     pub async fn interpreter(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.interpreters).acquire_owned().await.ok()
     }
 
-    /// Does something on this thread, and has the workers and the one aside do it when their turn comes.
+    /// Does something on this thread, and has all its threads do it when their turn comes.
     pub fn on_each(&self, work: fn()) {
         work();
-        for worker in self.workers.iter().chain([&self.aside]) {
+        for worker in self.workers.iter().chain([&self.aside]).chain(&self.greeters) {
             worker.spawn(async move { work() });
         }
     }

@@ -48,6 +48,7 @@ use crate::replication::primary::{Piece, Sent};
 use crate::saved::Left;
 use crate::script::Scripts;
 use crate::script::cache::Kind;
+use crate::store::expire::Expiry;
 use crate::store::limit::Limit;
 use crate::store::parts::Budget;
 use crate::store::{Databases, Garbage, Janitor, Partition, Store};
@@ -82,6 +83,8 @@ pub struct Node {
     pub clients: Arc<Registry>,
     /// How many commands wait here for something to come.
     pub parked: Arc<Gauge>,
+    /// How far the search for expired keys has come.
+    pub expiry: Expiry,
     /// Under which names those of its own clients are known elsewhere.
     pub booths: Booths,
     /// Which of them watch for others.
@@ -164,6 +167,7 @@ impl Node {
             keepers: Mutex::default(),
             clients: Arc::default(),
             parked: Arc::default(),
+            expiry: Expiry::default(),
             booths: Booths::default(),
             lookouts: Lookouts::default(),
             copy_reads: CopyReads::new(usize::from(config.limits.threads)),

@@ -39,7 +39,7 @@ use crate::replication::follow;
 use crate::saved::copies::SaveError;
 use crate::saved::{self, Recalled};
 use crate::store::keyspace::seconds;
-use crate::store::{Store, expire, gather, limit};
+use crate::store::{Store, expire, gather, limit, reclaim};
 
 /// Accepted data connections that may wait until the node is ready to serve them.
 const ACCEPTED_MAX: usize = 1024;
@@ -128,7 +128,7 @@ async fn live(
     signals: &mut Signals,
     on_ready: impl Fn(&Arc<Node>),
 ) -> Result<End, ServerError> {
-    let executor = Executor::start(usize::from(config.limits.threads))?;
+    let executor = Executor::start(usize::from(config.limits.threads), config.tls.has_clients())?;
     let (accepted, waiting) = mpsc::channel(ACCEPTED_MAX);
     let (recalled, recall) = recalling(config, clock);
     let callbacks = Callbacks {
@@ -178,6 +178,7 @@ async fn live(
     tasks.spawn(limit::run(Arc::clone(&node)));
     // In turns with that: evicting makes the gaps that this closes, and must not outrun it on a busy machine.
     tasks.spawn(gather::run(Arc::clone(&node)));
+    tasks.spawn(reclaim::run(Arc::clone(&node)));
     executor.spawn_aside(execute::run(Arc::clone(&node)));
     executor.spawn_on_each(|worker| round::run(Arc::clone(&node), worker));
     executor.spawn(expire::run(Arc::clone(&node)));

@@ -79,6 +79,15 @@ fn who_asks_without_end_and_reads_nothing_is_closed_by_either_limit() {
 }
 
 #[test]
+fn who_neither_reads_nor_asks_is_closed_after_the_timeout() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let _client = jammed(&cluster);
+    assert!(cluster.client(0).call("CONFIG SET timeout 2").expect("a reply").is_ok());
+    wait::so("it is gone", || cluster.client(0).figure("connected_clients") == 1);
+}
+
+#[test]
 fn who_asks_without_end_and_reads_slowly_is_slowed_down() {
     let _alone = alone();
     let cluster = Cluster::start_with(1, &["--client-query-buffer-limit", "8mb"]);

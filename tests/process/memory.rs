@@ -241,3 +241,44 @@ fn backlogs_keep_no_pages_of_values_that_are_gone() {
         if more_mib < 18 { Ok(()) } else { Err(format!("{more_mib} MiB more are resident than at first")) }
     });
 }
+
+#[test]
+fn a_full_node_has_the_room_of_a_few_deleted_keys_again() {
+    const KEYS: usize = 100_000;
+    let _alone = alone();
+    // With few partitions, segments are as large as in a large node.
+    let cluster = Cluster::start_with(1, &["--partitions", "64", "--maxmemory-policy", "noeviction"]);
+    let mut client = cluster.client(0);
+    repeat(&mut client, &[&format!("SET # {}", "v".repeat(200))], 0..KEYS);
+    let full = client.figure("used_memory_dataset");
+    assert!(client.call(&format!("CONFIG SET maxmemory {full}")).expect("a reply").is_ok());
+    repeat(&mut client, &["DEL #"], 0..KEYS / 14);
+    wait::so("most of it is free", || client.figure("used_memory_dataset") < full - full / 25);
+}
+
+#[test]
+fn a_small_collection_with_a_long_item_or_a_deadline_takes_little() {
+    let (cluster, long) = (Cluster::start(1), "x".repeat(100));
+    let mut client = cluster.client(0);
+    for line in [&format!("HSET k a 1 b {long}"), &format!("SADD k a {long}"), "HSETEX k EX 999 FIELDS 1 a b"]
+    {
+        repeat(&mut client, &["DEL k", line], 0..1);
+        let bytes = client.call("MEMORY USAGE k").expect("a reply").integer();
+        assert!(bytes.is_some_and(|bytes| bytes < 250), "{line}: {bytes:?}");
+    }
+}
+
+#[test]
+fn it_is_told_for_how_long_expired_keys_were_not_looked_for() {
+    let cluster = Cluster::start(1);
+    let mut client = cluster.client(0);
+    for is_active in [false, true] {
+        assert!(
+            client
+                .call(&format!("DEBUG SET-ACTIVE-EXPIRE {}", u8::from(is_active)))
+                .expect("a reply")
+                .is_ok()
+        );
+        wait::so("the lag follows", || (client.figure("expiry_lag_ms") < 2000) == is_active);
+    }
+}

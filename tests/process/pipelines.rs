@@ -294,3 +294,32 @@ fn a_value_that_keeps_its_buffer_keeps_its_options_and_nothing_of_the_next_reque
         );
     }
 }
+
+#[test]
+fn rows_leave_out_no_event_that_is_wanted() {
+    let cluster = Cluster::start(1);
+    let (mut client, mut listener) = (cluster.client(0), cluster.client(0));
+    listener.call("PSUBSCRIBE *").expect("PSUBSCRIBE");
+    assert!(client.call("DEBUG SET-ACTIVE-EXPIRE 0").expect("a reply").is_ok());
+    let lines =
+        ["SET a 1", "SET b 1 EX 99", "SET ended 1", "GET a", "GET none", "MSET a 2 c 2", "PUBLISH last end"];
+    for (class, told) in
+        [("x", "ended"), ("g", "b"), ("$", "a b ended a c"), ("n", "a b ended c"), ("m", "none")]
+    {
+        for line in ["CONFIG SET notify-keyspace-events E", "FLUSHALL", "SET ended 0 PX 1"] {
+            assert!(client.call(line).expect("a reply").is_ok());
+        }
+        client.call("BLPOP until-it-has-ended 0.01").expect("BLPOP");
+        assert!(
+            client.call(&format!("CONFIG SET notify-keyspace-events E{class}")).expect("a reply").is_ok()
+        );
+        lines.iter().for_each(|line| assert_eq!(client.call(line).expect("a reply").error(), None));
+        let keys = std::iter::repeat_with(|| listener.reply().expect("an event").items()[3].text());
+        assert_eq!(Vec::from_iter(keys.take_while(|key| key != "end")).join(" "), told, "{class}");
+    }
+    assert!(client.call("CONFIG SET notify-keyspace-events Ex").expect("a reply").is_ok());
+    let before = client.figure("commands_in_rows");
+    wait::so("a write runs in a row", || {
+        client.call("SET a 1 EX 99").expect("SET").is_ok() && client.figure("commands_in_rows") > before
+    });
+}

@@ -117,6 +117,36 @@ fn what_a_glance_cannot_tell_is_answered_the_general_way() {
 }
 
 #[test]
+fn each_reads_its_own_database_and_only_what_it_may_also_while_events_are_told() {
+    let cluster = Cluster::start_with(2, &["--notify-keyspace-events", "KEA"]);
+    let keys = [0, 1].map(|node| cluster.key_of("key:", node));
+    let mut writer = cluster.client(0);
+    let mut write = |line: &str| assert!(writer.call(line).expect("a reply").is_ok(), "{line}");
+    write("ACL SETUSER reader on nopass ~key:* +@all");
+    for database in [0, 3] {
+        write(&format!("SELECT {database}"));
+        keys.iter().for_each(|key| write(&format!("SET {key} of-{database}")));
+    }
+    let reader = || {
+        let mut client = cluster.client(0);
+        assert!(
+            ["AUTH reader any", "SELECT 3"].iter().all(|line| client.call(line).expect("a reply").is_ok())
+        );
+        client
+    };
+    until_relayed(&cluster, 0, || assert_eq!(read_all(&mut reader(), &keys), ["of-3"; 2].map(Reply::from)));
+    let replies = read_all(&mut reader(), &[keys[1].clone(), "secret".into()]);
+    assert!(replies[1].error().is_some_and(|text| text.starts_with("NOPERM")), "{replies:?}");
+    for key in &keys {
+        write(&format!("SET {{{key}}} of-3"));
+        let lookalike = [b"\xFF\x03{", key.as_bytes(), b"}"].concat();
+        assert_eq!(seated(&cluster, 0).call_bytes(&[b"GET", &lookalike]).expect("GET"), Reply::Null);
+    }
+    write("SWAPDB 0 3");
+    assert_eq!(read_all(&mut reader(), &keys), ["of-0"; 2].map(Reply::from));
+}
+
+#[test]
 fn a_silent_node_holds_up_only_those_who_need_it_and_no_write_is_seen_before_it_has_it() {
     let cluster = Cluster::start_with(3, &[PATIENT, &["--replication", "3"]].concat());
     let leader = cluster.leader().expect("a leader");

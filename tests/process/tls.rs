@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use korum_client::{Client, ClientBuilder, Error, Tls};
-use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::resp::Connection;
 use korum_tests::harness::{alone, binary, ports, wait};
 use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
@@ -121,6 +121,52 @@ fn a_certificate_says_who_a_client_is_and_strangers_stay_outside() {
     silent.set_read_timeout(Some(2 * HANDSHAKE)).expect("a deadline");
     let end = std::io::Read::read(&mut &silent, &mut [0]);
     assert!(matches!(end, Ok(0)), "{end:?}");
+}
+
+#[test]
+fn a_crowd_that_connects_before_any_of_it_shakes_hands_gets_in() {
+    let _alone = alone();
+    let authority = Authority::new("ours");
+    let (cluster, tls) = (start(1, &authority, &[]), authority.client("client"));
+    runtime().block_on(async {
+        let port = ("127.0.0.1", cluster.nodes[0].tls[0]);
+        let first = tokio::net::TcpStream::connect(port).await.expect("it listens");
+        let others: Vec<_> = (0..600).map(|_| TcpStream::connect(port).expect("it listens")).collect();
+        wait::so("all are there", || cluster.client(0).figure("connected_clients") > others.len() as u64);
+        let mut first = tls.over("127.0.0.1", first).await.expect("TLS");
+        first.write_all(b"PING\r\n").await.expect("PING");
+        assert_eq!(first.read_u8().await.expect("PONG"), b'+');
+    });
+}
+
+#[test]
+fn the_last_reply_comes_though_it_is_the_one_that_found_the_socket_full() {
+    let _alone = alone();
+    let authority = Authority::new("ours");
+    let cluster = start(1, &authority, &[]);
+    let (mut operator, value) = (cluster.client(0), "v".repeat(60_000));
+    let reply = format!("${}\r\n{value}\r\n", value.len());
+    assert!(operator.call(&format!("SET k {value}")).expect("SET").is_ok());
+    runtime().block_on(async {
+        let stream =
+            tokio::net::TcpStream::connect(("127.0.0.1", cluster.nodes[0].tls[0])).await.expect("it listens");
+        let mut stream = authority.client("client").over("127.0.0.1", stream).await.expect("TLS");
+        let mut is_full = || {
+            operator.call("CLIENT LIST").expect("a list").text().lines().any(|it| !it.contains(" omem=0 "))
+        };
+        let mut count = 0;
+        while !is_full() {
+            stream.write_all(b"GET k\r\n").await.expect("GET");
+            count += 1;
+            wait::so("it has run", || cluster.client(0).figure("keyspace_hits") == count as u64 || is_full());
+        }
+        let mut replies = vec![0; count * reply.len()];
+        tokio::time::timeout(PATIENCE, stream.read_exact(&mut replies))
+            .await
+            .expect("in time")
+            .expect("all replies");
+        assert!(replies == reply.repeat(count).as_bytes());
+    });
 }
 
 #[test]

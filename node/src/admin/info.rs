@@ -51,6 +51,8 @@ pub struct InfoSnapshot {
     pub clients_bytes: u64,
     /// Commands that wait at this node, of its own clients and of those of others.
     pub parked: usize,
+    /// For so long an expired key may have waited to be looked for.
+    pub expiry_lag: Duration,
     /// Commands of other nodes' clients that were served here, and may be asked for.
     pub served: usize,
     /// Channels, patterns and shard channels that somebody listens to.
@@ -132,11 +134,13 @@ pub struct Needs {
     pub commands: bool,
     /// What the system knows of the process.
     pub process: bool,
+    /// The sums over all clients.
+    pub clients: bool,
 }
 
 impl Needs {
     /// Every figure.
-    pub const ALL: Self = Self { measures: true, counts: true, commands: true, process: true };
+    pub const ALL: Self = Self { measures: true, counts: true, commands: true, process: true, clients: true };
 
     /// Those of the sections that are [asked for](is_wanted).
     #[must_use]
@@ -147,6 +151,7 @@ impl Needs {
             counts: any(&["Korum"]),
             commands: any(&LONG),
             process: any(&["Memory", "CPU"]),
+            clients: any(&["Clients", "Memory"]),
         }
     }
 }
@@ -411,6 +416,7 @@ fn korum(it: &InfoSnapshot, fields: &mut Fields) {
     fields.put("commands_redirected", totals.get(Counter::Redirected));
     fields.put("commands_rejected", totals.get(Counter::Rejected));
     fields.put("outcomes_unknown", totals.get(Counter::Unknown));
+    fields.put("expiry_lag_ms", it.expiry_lag.as_millis());
     fields.put("commands_waiting", it.parked);
     fields.put("commands_served_remembered", it.served);
 }

@@ -111,8 +111,7 @@ fn check_ports(config: &Config) -> Result<(), ConfigError> {
 
 fn check_tls(config: &Config) -> Result<(), ConfigError> {
     let tls = &config.tls;
-    let wants_authority =
-        tls.cluster || (tls.port != 0 || tls.cluster_port != 0) && tls.auth_clients != AuthClients::No;
+    let wants_authority = tls.cluster || tls.has_clients() && tls.auth_clients != AuthClients::No;
     let missing = [
         ("tls-cert-file", &tls.cert_file, tls.is_on(), "TLS needs a certificate"),
         ("tls-key-file", &tls.key_file, tls.is_on(), "TLS needs the key of the certificate"),

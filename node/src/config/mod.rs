@@ -159,7 +159,13 @@ impl TlsSettings {
     /// Is there anything that speaks TLS?
     #[must_use]
     pub fn is_on(&self) -> bool {
-        self.port != 0 || self.cluster_port != 0 || self.cluster || self.http
+        self.has_clients() || self.cluster || self.http
+    }
+
+    /// Is there a port at which clients speak it?
+    #[must_use]
+    pub fn has_clients(&self) -> bool {
+        self.port != 0 || self.cluster_port != 0
     }
 }
 

@@ -120,7 +120,7 @@ parameters! {
     "stop-writes-on-bgsave-error" Meaning::YesNo, |_| "no";
     "stream-node-max-bytes" Meaning::Memory, |_| 4096;
     "stream-node-max-entries" Meaning::Number(0, i64::MAX), |_| 100;
-    "tcp-backlog" Meaning::Fixed, |_| 511;
+    "tcp-backlog" Meaning::Fixed, |_| crate::env::transport::BACKLOG;
     "tls-replication" Meaning::Same("tls-cluster"), |_| "";
     "unixsocket" Meaning::Fixed, |_| "";
     "zset-max-listpack-entries" Meaning::Number(0, i64::MAX), |_| sorted_set::PACKED_MEMBERS_MAX;

@@ -8,7 +8,7 @@
 //! What is told is what a strong `GET` tells: the lease was valid before and after, and every holder has what was seen.
 //!
 //! ```text
-//! keys    (slot u16 | length u16 | key)*
+//! keys    (slot u16 | length u16 | key)*  a key as it is stored unless databases were swapped (`store::database`)
 //! sights  (length u16 | value)*        one for each key; the lengths 0xFFFF (no such key) and 0xFFFE (refused) have no value
 //! ```
 
@@ -28,6 +28,7 @@ use crate::env::witness::{self, Answered};
 use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::primary::{Settlement, Waits};
+use crate::store::database::split;
 use crate::store::keyspace::{Place, Seen};
 use crate::store::partition::Partition;
 use crate::store::row::AT_ONCE;
@@ -37,6 +38,10 @@ use crate::store::{Classes, HashPosition, SHORT_STRING_MAX, StringRef};
 pub const KEYS_MAX: usize = 15 * AT_ONCE;
 /// Most bytes of its sights.
 const SIGHTS_BYTES_MAX: usize = KEYS_MAX * (size_of::<u16>() + SHORT_STRING_MAX);
+
+/// The version of the peer protocol from which on keys tell their database. Earlier nodes refuse such keys, and send those of
+/// database 0 as they are, however they begin.
+const DATABASES_SINCE: u8 = 22;
 
 const NOTHING: u16 = u16::MAX;
 const REFUSED: u16 = u16::MAX - 1;
@@ -85,10 +90,15 @@ pub fn room_for(keys: &[u8]) -> usize {
     (4 * keys.len()).min(SIGHTS_BYTES_MAX)
 }
 
-/// Adds the key of a short request (`korum_protocol::resp::short`), which is in this slot.
+/// Adds the key of a short request (`korum_protocol::resp::short`), which is in this slot, behind its
+/// [mark](crate::store::database::mark_of).
 #[inline]
-pub fn put_key(keys: &mut Vec<u8>, slot: u16, key: &[u8]) {
-    keys.extend_from_slice(&(u32::from(slot) << 16 | key.len() as u32).to_be_bytes());
+pub fn put_key(keys: &mut Vec<u8>, slot: u16, mark: Option<[u8; 2]>, key: &[u8]) {
+    let length = mark.map_or(0, |mark| mark.len()) + key.len();
+    keys.extend_from_slice(&(u32::from(slot) << 16 | length as u32).to_be_bytes());
+    if let Some(mark) = mark {
+        keys.extend_from_slice(&mark);
+    }
     keys.extend_from_slice(key);
 }
 
@@ -106,10 +116,10 @@ fn take_number(bytes: &mut &[u8]) -> Option<u16> {
     Some(u16::from_be_bytes(*number))
 }
 
-/// Does this node answer glances? Not while somebody wants to know of single commands, or of events of keys.
+/// Does this node answer glances? Not while somebody wants to know of single commands, or of keys that are missed.
 #[must_use]
 pub fn is_possible(node: &Node) -> bool {
-    !node.live.measures(true) && node.live.notify_classes() == Classes::default()
+    !node.live.measures(true) && !node.live.notify_classes().contains(Classes::MISS)
 }
 
 /// Counts sights as hits and misses of this node.
@@ -128,16 +138,23 @@ pub struct Glancer {
     sampler: Sampler,
     /// Nobody waits for these: a key that adds one is refused.
     waits: Waits,
+    has_databases: bool,
 }
 
 impl Default for Glancer {
     fn default() -> Self {
-        let mut random = random();
-        Self { sampler: Sampler::new(&mut random), random, waits: Waits::default() }
+        Self::new(DATABASES_SINCE)
     }
 }
 
 impl Glancer {
+    /// For a node that speaks this version.
+    #[must_use]
+    pub fn new(version: u8) -> Self {
+        let (mut random, has_databases) = (random(), version >= DATABASES_SINCE);
+        Self { sampler: Sampler::new(&mut random), random, waits: Waits::default(), has_databases }
+    }
+
     /// Appends what is seen of `keys` to `sights`. `began`: a look at the clock a moment ago; gives one that is taken
     /// behind the last key.
     ///
@@ -199,7 +216,8 @@ impl Glancer {
                 [Answered { node: node.id(), partition: id, position, is_leased }]
             });
             if self.sampler.is_due(&mut self.random) {
-                node.stats.of(worker_number()).note_key(key, 0, node.clock().now());
+                let (database, name) = split(key);
+                node.stats.of(worker_number()).note_key(name, database, node.clock().now());
             }
         }
     }
@@ -207,7 +225,8 @@ impl Glancer {
     /// Where a partition stands, if this node is its primary and a read of the key has nothing to wait for.
     #[inline]
     fn settled_position(&mut self, partition: &Partition, place: Place<'_>) -> Option<Position> {
-        let primary = admitting_reads(&partition.role, &partition.keyspace, 0, place)?;
+        let database = if self.has_databases { split(place.key).0 } else { 0 };
+        let primary = admitting_reads(&partition.role, &partition.keyspace, database, place)?;
         if primary.settlement(&mut self.waits) != Settlement::Done {
             self.waits.clear();
             return None;
@@ -246,9 +265,11 @@ mod tests {
     #[test]
     fn keys_and_sights_keep_their_form() {
         let (mut keys, mut sights) = (Vec::new(), BytesMut::new());
-        put_key(&mut keys, 0x1234, b"key");
+        put_key(&mut keys, 0x1234, None, b"key");
         assert_eq!(keys, b"\x12\x34\0\x03key");
         assert_eq!(take_key(&mut &keys[..]), Some((0x1234, &b"key"[..])));
+        put_key(&mut keys, 1, Some([0xFF, 3]), b"k");
+        assert_eq!(&keys[7..], b"\0\x01\0\x03\xFF\x03k");
         let all = [Sight::Value(b"ab"), Sight::Nothing, Sight::Refused, Sight::Value(b"")];
         all.iter().for_each(|sight| sight.put(&mut sights));
         assert_eq!(&sights[..], b"\0\x02ab\xFF\xFF\xFF\xFE\0\0");

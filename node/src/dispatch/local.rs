@@ -172,6 +172,7 @@ impl Batch {
         if has_run {
             let (id, surplus) = (visit.spec.id, held.keyspace.memory_bytes().saturating_sub(foreseen));
             node.limit.surplus.note(id, surplus, limit);
+            node.limit.ration.note_growth(surplus);
             if visit.may_take_long {
                 node.limit.lengthy_surplus.note(id, surplus, limit);
             }

@@ -9,7 +9,7 @@
 
 use korum_protocol::acl::Users;
 use korum_protocol::command::{CommandSpec, lookup};
-use korum_protocol::resp::Args;
+use korum_protocol::resp::{Args, Short};
 
 use super::short::Requests;
 use crate::acl::log::Denied;
@@ -30,6 +30,14 @@ pub fn keep_allowed(session: &Session, row: &mut Requests<'_>) {
     if session.is_restricted {
         row.truncate(row.iter().take_while(|(_, request)| session.user().rules.allow_short(request)).count());
     }
+}
+
+/// May its user run all of `input`, which is nothing but short requests?
+#[must_use]
+#[inline]
+pub fn allow_all_short(session: &Session, mut input: &[u8]) -> bool {
+    let mut requests = std::iter::from_fn(|| Short::read(input).inspect(|it| input = &input[it.consumed..]));
+    !session.is_restricted || requests.all(|request| session.user().rules.allow_short(&request))
 }
 
 /// Lets the command through, or says why not.

@@ -35,7 +35,7 @@ use crate::store::limit::Room;
 use crate::store::partition::Role;
 use crate::store::partitions::Held;
 use crate::store::row::AT_ONCE;
-use crate::store::{HashPosition, Keyspace, StringRef, ValueRef, near};
+use crate::store::{Classes, HashPosition, Keyspace, StringRef, ValueRef, near};
 
 /// Short requests that follow each other, each with its place in the batch's input.
 pub type Requests<'a> = SmallVec<[(Range<usize>, Short<'a>); AT_ONCE]>;
@@ -71,12 +71,6 @@ fn find(
     Ok((id, store.presumed_position(database, request.key)))
 }
 
-/// May so many bytes be written in a row, as far as others go? No client has to be told, and the copies have room.
-#[inline]
-pub(super) fn may_write(node: &Node, id: PartitionId, bytes: usize) -> bool {
-    !node.clients.tracker.is_wanted() && node.room_on_copies(id, bytes) == Room::Enough
-}
-
 /// Asks for who serves a partition: the map is too large to stay in a processor's caches.
 #[inline]
 pub fn fetch_route(view: &View, id: PartitionId) {
@@ -89,7 +83,20 @@ impl Batch {
     pub fn takes_short_rows(&self, caller: Caller) -> bool {
         // Behind what waits here, the general way keeps the order.
         let is_free = self.run.is_some() && self.blocked.is_empty();
-        is_free && caller.marks_access && !self.effects.notices.wants_any()
+        // A write that is left to another node may cause an event there, which must not overtake a message before it.
+        let notices = &self.effects.notices;
+        let is_told = notices.wants_any() && (notices.wants(Classes::MISS) || self.has_published());
+        is_free && caller.marks_access && !is_told
+    }
+
+    /// May a string of so many bytes be written in a row, as far as others go? No client has to be told, and the copies have
+    /// room.
+    #[inline]
+    pub(super) fn may_write(&self, node: &Node, id: PartitionId, bytes: usize, has_deadline: bool) -> bool {
+        let wants = |class| self.effects.notices.wants(class);
+        let is_told =
+            wants(Classes::STRING) || wants(Classes::NEW) || has_deadline && wants(Classes::GENERIC);
+        !is_told && !node.clients.tracker.is_wanted() && node.room_on_copies(id, bytes) == Room::Enough
     }
 
     /// Runs requests that their client has the right to, or leaves them to the node that serves them, up to the first
@@ -105,7 +112,7 @@ impl Batch {
             if let Some(value) = request.value {
                 let bytes = request.key.len() + value.len();
                 *written.get_or_insert(0) += bytes;
-                if !may_write(node, place.0, bytes) {
+                if !self.may_write(node, place.0, bytes, request.ttl_ms.is_some()) {
                     return 0;
                 }
             }
@@ -226,6 +233,7 @@ impl Batch {
             || primary.admits(true) != Admission::Ready
             || !primary.has_credit(Balance::Good)
             || !partition.keyspace.databases.is_presumed_rightly(self.last().caller.database, place.key)
+            || self.effects.notices.wants_any() && partition.keyspace.is_due(place, self.means.now_ms)
         {
             return false;
         }

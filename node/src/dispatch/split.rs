@@ -22,7 +22,7 @@ use super::caller::Caller;
 use super::parts::{Combine, Into, Task, TaskRequest, TaskState};
 use super::room::longest_answer;
 use super::route::NOT_SERVED;
-use super::short::{Places, fetch_route, may_write};
+use super::short::{Places, fetch_route};
 use crate::node::Node;
 use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::database::presumed;
@@ -121,7 +121,7 @@ impl Whole<'_> {
     /// how many those are.
     fn run_row(&self, batch: &mut Batch, keys: &[Key]) -> usize {
         let (places, is_write) = (self.places_here(keys), self.is_write());
-        let may_run = batch.takes_short_rows(self.caller) && (!is_write || self.may_write_row(keys));
+        let may_run = batch.takes_short_rows(self.caller) && (!is_write || self.may_write_row(batch, keys));
         // Held in any case, which brings the keys nearer.
         let mut row = self.node.store().hold(&places, is_write);
         if !may_run || batch.is_given_up() {
@@ -155,12 +155,12 @@ impl Whole<'_> {
     }
 
     /// Are these pairs of an `MSET` one short write together, and is there room for those that this node serves?
-    fn may_write_row(&self, keys: &[Key]) -> bool {
+    fn may_write_row(&self, batch: &Batch, keys: &[Key]) -> bool {
         let bytes = |key: &Key| self.ranges(*key).iter().map(Range::len).sum();
         let here = || keys.iter().filter(|key| self.is_here(**key));
         here().next().is_some()
             && keys.iter().map(bytes).sum::<usize>() <= SHORT_BYTES_MAX
-            && here().all(|key| may_write(self.node, key.partition, bytes(key)))
+            && here().all(|key| batch.may_write(self.node, key.partition, bytes(key), false))
             && self.node.room(here().map(bytes).sum(), 0) == Room::Enough
     }
 

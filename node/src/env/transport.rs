@@ -2,14 +2,18 @@
 //!
 //! For: the types that a simulator replaces.
 
+/// Connections that may wait to be accepted, unless `net.core.somaxconn` is less, whose default this is. One more has to
+/// try again a second later.
+pub const BACKLOG: i32 = 4096;
+
 #[cfg(not(feature = "sim"))]
 mod system {
-    use std::io;
+    use std::io::{self, IoSlice};
     use std::os::fd::AsRawFd;
     use std::time::Duration;
 
     use rustix::io::Errno;
-    use rustix::net::SendFlags;
+    use rustix::net::{SendAncillaryBuffer, SendFlags};
 
     pub use std::net::TcpStream as DetachedStream;
     pub use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -32,6 +36,16 @@ mod system {
     /// When nobody knows the name.
     pub async fn resolve(address: &str) -> io::Result<impl Iterator<Item = std::net::SocketAddr>> {
         tokio::net::lookup_host(address).await
+    }
+
+    /// Listens on `host:port`, with a [backlog](super::BACKLOG).
+    ///
+    /// # Errors
+    /// When the port is taken, or not allowed.
+    pub async fn listen(address: &str) -> io::Result<TcpListener> {
+        let listener = TcpListener::bind(address).await?;
+        rustix::net::listen(&listener, super::BACKLOG)?;
+        Ok(listener)
     }
 
     /// Asks for small packets at once, and for probes that find a peer whose machine has vanished.
@@ -96,6 +110,20 @@ mod system {
         }
     }
 
+    /// The same for bytes that lie apart.
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    pub fn offer_slices(stream: &mut TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        if let [bytes] = slices {
+            return offer(stream, bytes);
+        }
+        match rustix::net::sendmsg(stream, slices, &mut SendAncillaryBuffer::default(), SendFlags::NOSIGNAL) {
+            Err(Errno::AGAIN) => Ok(0),
+            taken => Ok(taken?),
+        }
+    }
+
     /// Has the other side closed, behind what there is to read? To be asked when there is something.
     pub async fn is_ended(stream: &TcpStream) -> bool {
         stream.ready(tokio::io::Interest::READABLE).await.is_ok_and(|ready| ready.is_read_closed())
@@ -104,6 +132,16 @@ mod system {
     #[cfg(test)]
     mod tests {
         use super::*;
+
+        #[tokio::test]
+        async fn a_crowd_gets_in_before_anybody_is_accepted() {
+            let listener = listen("127.0.0.1:0").await.unwrap();
+            let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+            for _ in 0..allowed.trim().parse::<usize>().unwrap().min(600) {
+                DetachedStream::connect_timeout(&listener.local_addr().unwrap(), Duration::from_secs(10))
+                    .unwrap();
+            }
+        }
 
         #[tokio::test]
         async fn a_socket_takes_offers_until_it_is_full_and_none_when_it_is_broken() {
@@ -165,7 +203,7 @@ mod system {
 
 #[cfg(feature = "sim")]
 mod system {
-    use std::io;
+    use std::io::{self, IoSlice};
     use std::pin::Pin;
     use std::task::{Context, Poll, Waker};
 
@@ -181,6 +219,14 @@ mod system {
     /// When it is none.
     pub async fn resolve(address: &str) -> io::Result<impl Iterator<Item = std::net::SocketAddr>> {
         Ok(std::iter::once(crate::env::simulated::stream::Address::resolve(address)?))
+    }
+
+    /// Listens on `host:port`.
+    ///
+    /// # Errors
+    /// When the port is taken.
+    pub async fn listen(address: &str) -> io::Result<TcpListener> {
+        TcpListener::bind(address).await
     }
 
     /// Does nothing: no packet waits here, and no machine vanishes without the world's doing.
@@ -205,6 +251,14 @@ mod system {
         }
     }
 
+    /// The same for bytes that lie apart.
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    pub fn offer_slices(stream: &mut TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        slices.iter().find(|bytes| !bytes.is_empty()).map_or(Ok(0), |bytes| offer(stream, bytes))
+    }
+
     /// Nobody knows here before it is read.
     pub async fn is_ended(_: &TcpStream) -> bool {
         false
@@ -212,6 +266,6 @@ mod system {
 }
 
 pub use system::{
-    DetachedStream, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, is_ended, offer, resolve, tune,
-    tune_client,
+    DetachedStream, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, is_ended, listen, offer,
+    offer_slices, resolve, tune, tune_client,
 };

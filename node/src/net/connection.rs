@@ -22,7 +22,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::Buf;
 use korum_protocol::command::CommandSpec;
 use korum_protocol::resp::request::{RequestLimits, RequestParser};
 use korum_protocol::rope::Rope;
@@ -32,10 +32,10 @@ use self::jam::{Jam, Until};
 pub(super) use self::line::Refusal;
 use self::relay::Luck;
 use self::round::Seat;
-use self::wide::Width;
 use super::ahead::Ahead;
 use super::clients::{Flag, Place};
 use super::inflow::Inflow;
+use super::input::Input;
 use super::intake::Turn;
 use super::large::LARGE_REQUEST_BYTES;
 use super::measure::note_late;
@@ -73,9 +73,7 @@ pub struct Connection {
     pub(super) place: Place,
     pub(super) session: Session,
     pub(super) parser: RequestParser,
-    pub(super) input: BytesMut,
-    /// It was made for the request with which it begins, so that the value in that may keep it.
-    pub(super) is_fitted: bool,
+    pub(super) input: Input,
     /// Of the long request with which the input begins, under a memory limit.
     pub(super) turn: Option<Turn>,
     /// The same, if that request is a large write.
@@ -90,7 +88,8 @@ pub struct Connection {
     heard_bytes: usize,
     luck: Luck,
     jam: Jam,
-    width: Width,
+    /// Its last batch had to wait.
+    has_waited: bool,
 }
 
 /// What a connection has to do next.
@@ -160,8 +159,7 @@ impl Connection {
         let limits = RequestLimits { bulk_bytes: node.live.proto_max_bulk_len(), ..RequestLimits::default() };
         let connection = Box::new(Self {
             parser: RequestParser::new(limits),
-            input: BytesMut::new(),
-            is_fitted: false,
+            input: Input::default(),
             turn: None,
             inflow: None,
             skipped: None,
@@ -171,7 +169,7 @@ impl Connection {
             heard_bytes: 0,
             luck: Luck::default(),
             jam: Jam::default(),
-            width: Width::default(),
+            has_waited: false,
             batch: Box::new(Batch::new(random())),
             node,
             socket,
@@ -203,8 +201,7 @@ impl Connection {
                     effort.rest().await;
                 }
                 Due::Write => {
-                    let until = self.until_outrun(READ_BYTES, true);
-                    due = if self.reply(until).await? { Due::Read } else { Due::End }
+                    due = if self.reply(self.until_outrun_at_rest()).await? { Due::Read } else { Due::End }
                 }
                 Due::End => return Ok(()),
             }
@@ -225,7 +222,7 @@ impl Connection {
         match after {
             After::Alone(spec, length) => {
                 if between::may_wait_for_others(spec) {
-                    self.narrow();
+                    self.input.narrow();
                     self.write(Until::Sent).await?;
                 }
                 let request = self.take_request(length);
@@ -238,7 +235,7 @@ impl Connection {
                 let request = self.take_request(length);
                 Box::pin(self.run_large(spec, request)).await;
                 // More of its kind would only be copied out of a wide buffer.
-                self.width.has_waited &= length < LARGE_REQUEST_BYTES;
+                self.has_waited &= length < LARGE_REQUEST_BYTES;
                 self.end_request();
                 used += length;
             }
@@ -253,7 +250,7 @@ impl Connection {
         let is_through = matches!(after, After::Continue) && (used == 0 || self.input.is_empty());
         let is_paused = matches!(after, After::Paused);
         if is_through || is_paused {
-            self.narrow();
+            self.input.narrow();
         }
         if !self.reply(if is_paused { Until::Sent } else { self.until_outrun(used, is_through) }).await? {
             return Ok(Due::End);
@@ -344,8 +341,8 @@ impl Connection {
     pub(super) async fn answer_batch(&mut self, input: &[u8], done_at: Tick) -> bool {
         let mut deadline = done_at + self.node.config().limits.patience(input.len());
         let is_settled = self.batch.is_settled(&self.node, done_at);
-        self.width.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
-        if self.width.has_waited {
+        self.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
+        if self.has_waited {
             let waiting = self.node.portions.wait();
             deadline = self.batch.finish_part(&self.node, input, deadline, self.node.portion()).await;
             drop(waiting);

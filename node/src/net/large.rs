@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, key_positions};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Request;
@@ -15,6 +15,7 @@ use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use super::clients::Flag;
 use super::connection::{Connection, READ_BYTES, Refusal};
 use super::front::Write;
+use super::input::Shape;
 use super::spool::WRITE_BYTES;
 use crate::admin::stats::Counter;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
@@ -62,11 +63,11 @@ impl Connection {
     /// Requests of so many bytes have left the input. A buffer that has grown for them goes with them; that of a turn
     /// always, since its room is for the next one, of whichever client.
     pub(super) fn leave_buffer(&mut self, bytes: usize) {
-        if std::mem::take(&mut self.is_fitted)
+        if self.input.is(Shape::Fitted)
             || self.turn.is_some()
             || bytes >= LARGE_REQUEST_BYTES && self.input.len() <= bytes
         {
-            self.input = BytesMut::from(&self.input[..]);
+            self.input.shrink();
         }
     }
 
@@ -206,9 +207,9 @@ impl Connection {
     async fn make_room_for_bytes(&mut self) -> usize {
         let (wanted, spare) = (self.parser.wanted(), self.input.capacity() - self.input.len());
         if wanted <= READ_BYTES {
-            let is_tail = (self.is_fitted || self.input.len() + wanted >= LARGE_REQUEST_BYTES)
+            let is_tail = (self.input.is(Shape::Fitted) || self.input.len() + wanted >= LARGE_REQUEST_BYTES)
                 && spare >= wanted.max(1);
-            if !is_tail && !self.rewind() {
+            if !is_tail && !self.input.rewind() {
                 self.grow(READ_BYTES).await;
             }
             return READ_BYTES_MAX;
@@ -227,15 +228,6 @@ impl Connection {
         wanted.min(READ_BYTES_MAX)
     }
 
-    /// Has an empty input buffer filled from its front again, which is still in the processor's caches. False if it has
-    /// too little room for a read.
-    #[inline]
-    pub(super) fn rewind(&mut self) -> bool {
-        let spare = self.input.capacity() - self.input.len();
-        self.input.is_empty() && self.input.try_reclaim(spare.max(READ_BYTES / 8) + 1)
-            || spare >= READ_BYTES / 8
-    }
-
     /// Makes room for `more` bytes; for hardly more than the request, if they end a string that is most of a long one.
     /// What is there is moved a little at a time.
     async fn grow(&mut self, more: usize) {
@@ -246,9 +238,8 @@ impl Connection {
             || string >= HELD_BYTES_MIN && Write::named(&self.input).is_some_and(|it| it.keeps_buffer(known));
         let is_most = if known >= LARGE_REQUEST_BYTES { string > known / 2 } else { is_kept() };
         let ends_value = more >= wanted && is_most;
-        self.is_fitted = ends_value;
         if !ends_value && come < GROWN_BYTES {
-            return self.input.reserve(more);
+            return self.input.grow(more);
         }
         let (_, guess) = self.parser.extent();
         let room = if ends_value {
@@ -259,7 +250,7 @@ impl Connection {
         };
         let twice = if self.place.client.has_flag(Flag::Inflow) { come } else { 0 };
         let _scratch = Box::pin(Scratch::without_turn(&self.node, twice)).await;
-        let old = std::mem::replace(&mut self.input, BytesMut::with_capacity(room));
+        let old = self.input.renew(if ends_value { Shape::Fitted } else { Shape::Usual }, room);
         for chunk in old.chunks(READ_BYTES_MAX) {
             self.input.extend_from_slice(chunk);
             if chunk.len() == READ_BYTES_MAX {

@@ -1,9 +1,10 @@
 //! Takes connections in and hands them to the workers in turn.
 //!
-//! For: one acceptor a port, so that connections spread evenly over the worker threads. TLS begins there too: it takes
-//! a worker's time, not the acceptor's.
+//! For: one acceptor a port, so that connections spread evenly over the worker threads. TLS begins on a greeter: a
+//! signature takes as long as a thousand requests.
 //! Not here: peers (`peer::server`).
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::clients::{Place, TOO_MANY};
 use super::connection::Connection;
 use super::session::PortKind;
 use super::socket::Socket;
-use super::tls::{Certified, Tls};
+use super::tls::{Certified, Tls, places};
 use crate::admin::stats::Counter;
 use crate::env::transport::{DetachedStream, TcpListener, TcpStream, tune_client};
 use crate::executor::worker_number;
@@ -38,7 +39,7 @@ impl Entrance {
     pub async fn accept(self, node: Arc<Node>) {
         loop {
             match self.listener.accept().await {
-                Ok((stream, _)) => self.take_in(&node, stream).await,
+                Ok((stream, address)) => self.take_in(&node, stream, address).await,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -47,9 +48,8 @@ impl Entrance {
         }
     }
 
-    async fn take_in(&self, node: &Arc<Node>, mut stream: TcpStream) {
-        let addresses = stream.peer_addr().and_then(|address| Ok((address, stream.local_addr()?)));
-        let Ok((address, local)) = addresses else { return };
+    async fn take_in(&self, node: &Arc<Node>, mut stream: TcpStream, address: SocketAddr) {
+        let Ok(local) = stream.local_addr() else { return };
         let now = node.clock().now();
         node.stats.of(worker_number()).add(Counter::Connections, 1);
         let Some(place) = node.clients.enter(address, local, self.port, now, node.live.maxclients()) else {
@@ -70,23 +70,21 @@ impl Entrance {
                     Connection::serve(moved, Socket::Plain(stream), place, port, None).await;
                 }
             }),
-            Some(tls) => node.spawn_where_free(async move {
-                if let Some(Certified { socket, user }) = begin(&tls, stream, &place).await {
-                    Connection::serve(moved, socket, place, port, user).await;
-                }
-            }),
+            Some(tls) => node.executor().greet(place.client.id, greet(moved, tls, stream, place, port)),
         }
     }
 }
 
-/// The handshake, on the thread that will serve the connection.
-async fn begin(tls: &Tls, stream: DetachedStream, place: &Place) -> Option<Certified> {
-    let stream = TcpStream::from_std(stream).ok()?;
-    match tls.accept_client(stream, &place.client).await {
-        Ok(certified) => Some(certified),
-        Err(why) => {
-            tls.tell_refused(&place.client.address, &why);
-            None
-        }
+/// Shakes hands, and passes the connection on to a worker.
+async fn greet(node: Arc<Node>, tls: Arc<Tls>, stream: DetachedStream, place: Place, port: PortKind) {
+    let Ok(stream) = TcpStream::from_std(stream) else { return };
+    let places = places(node.live.maxclients(), node.live.maxmemory_clients());
+    match tls.accept_client(stream, &place.client, places).await {
+        Ok(Certified { socket, user }) => Arc::clone(&node).spawn_where_free(async move {
+            if let Ok(socket) = socket.rebind() {
+                Connection::serve(node, socket, place, port, user).await;
+            }
+        }),
+        Err(why) => tls.tell_refused(&place.client.address, &why),
     }
 }

@@ -14,6 +14,7 @@ pub mod portion;
 pub mod intake;
 mod front;
 mod inflow;
+mod input;
 pub mod session;
 pub mod clients;
 pub mod client;

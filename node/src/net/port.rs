@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind};
 
-use crate::env::transport::TcpListener;
+use crate::env::transport::{TcpListener, listen};
 
 /// A port is taken, or not allowed.
 #[derive(Debug, thiserror::Error)]
@@ -37,5 +37,5 @@ impl PortError {
 /// # Errors
 /// When the system refuses; the text says what to do.
 pub async fn open(address: String, setting: &'static str) -> Result<TcpListener, PortError> {
-    TcpListener::bind(&address).await.map_err(|source| PortError { address, setting, source })
+    listen(&address).await.map_err(|source| PortError { address, setting, source })
 }

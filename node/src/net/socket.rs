@@ -12,10 +12,13 @@ use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use crate::env::transport::{OwnedReadHalf, OwnedWriteHalf, TcpStream, is_ended, offer};
+use super::tls::carrier::{self, TlsStream};
+use crate::env::transport::{OwnedReadHalf, OwnedWriteHalf, TcpStream, is_ended, offer, offer_slices};
 
-/// What TLS stands on, whichever side began.
-pub type TlsStream = tokio_rustls::TlsStream<Carrier>;
+/// What rustls keeps for a socket that is full.
+pub(super) const UNFLUSHED_BYTES_MAX: usize = 64 << 10;
+/// What Linux takes in one call (`IOV_MAX`).
+pub(super) const SLICES_MAX: usize = 1024;
 
 /// Bytes that lie apart and are written together.
 pub type IoSlices<'a> = SmallVec<[IoSlice<'a>; 12]>;
@@ -62,7 +65,7 @@ impl Socket {
     pub async fn is_ended(&self) -> bool {
         let stream = match self {
             Self::Plain(stream) => Some(stream),
-            Self::Tls(stream) => stream.get_ref().0.0.as_ref(),
+            Self::Tls(stream) => stream.get_ref().0.socket(),
         };
         match stream {
             Some(stream) => is_ended(stream).await,
@@ -79,15 +82,17 @@ impl Socket {
         if let Self::Tls(stream) = self { stream.flush().await } else { Ok(()) }
     }
 
-    /// Hands the system as much as it takes without waiting; how many bytes that is. The rest, and with TLS all of it, is
-    /// for [`Self::send`].
+    /// Takes as much as it can without waiting; how many bytes that is. With TLS it may not [be flushed](Self::is_flushed)
+    /// afterwards.
     ///
     /// # Errors
     /// When the connection is broken.
     #[inline]
     pub fn offer(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let Self::Plain(stream) = self else { return Ok(0) };
-        offer(stream, bytes)
+        match self {
+            Self::Plain(stream) => offer(stream, bytes),
+            Self::Tls(stream) => carrier::offer(stream, &[IoSlice::new(bytes)]),
+        }
     }
 
     /// The same for all of a rope, in one call of the system.
@@ -95,12 +100,18 @@ impl Socket {
     /// # Errors
     /// When the connection is broken.
     pub fn offer_rope(&mut self, rope: &Rope) -> io::Result<usize> {
-        let Self::Plain(stream) = self else { return Ok(0) };
-        let slices: IoSlices<'_> = rope.slices().map(IoSlice::new).collect();
-        match Pin::new(stream).poll_write_vectored(&mut Context::from_waker(Waker::noop()), &slices) {
-            Poll::Ready(taken) => taken,
-            Poll::Pending => Ok(0),
+        let slices: IoSlices<'_> = rope.slices().take(SLICES_MAX).map(IoSlice::new).collect();
+        match self {
+            Self::Plain(stream) => offer_slices(stream, &slices),
+            Self::Tls(stream) => carrier::offer(stream, &slices),
         }
+    }
+
+    /// Has the system got all that was taken?
+    #[inline]
+    #[must_use]
+    pub fn is_flushed(&self) -> bool {
+        !matches!(self, Self::Tls(stream) if stream.get_ref().1.wants_write())
     }
 
     /// Moves it to the runtime that this is called on.
@@ -242,29 +253,6 @@ async fn send_slices(
     writer.flush().await
 }
 
-/// The plain socket under TLS. It can go to another runtime while the session above it stays.
-#[derive(Debug)]
-pub struct Carrier(Option<TcpStream>);
-
-impl Carrier {
-    /// For a socket on which nothing was said yet.
-    #[must_use]
-    pub fn new(stream: TcpStream) -> Self {
-        Self(Some(stream))
-    }
-
-    fn rebind(&mut self) -> io::Result<()> {
-        let stream = self.0.take().ok_or(io::ErrorKind::NotConnected)?;
-        self.0 = Some(TcpStream::from_std(stream.into_std()?)?);
-        Ok(())
-    }
-
-    fn stream(&mut self) -> io::Result<Pin<&mut TcpStream>> {
-        // It is missing only if it could not be moved, and then its connection is given up.
-        self.0.as_mut().map(Pin::new).ok_or_else(|| io::ErrorKind::NotConnected.into())
-    }
-}
-
 /// A connection that ends without TLS' farewell, since its process did, ends as one without TLS does: who reads frames or
 /// requests sees by them whether something is missing.
 fn as_end(read: Poll<io::Result<()>>) -> Poll<io::Result<()>> {
@@ -335,29 +323,5 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         either!(self, stream => stream.poll_shutdown(context))
-    }
-}
-
-impl AsyncRead for Carrier {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        self.get_mut().stream()?.poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for Carrier {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.get_mut().stream()?.poll_write(context, bytes)
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().stream()?.poll_flush(context)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().stream()?.poll_shutdown(context)
     }
 }

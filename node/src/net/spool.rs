@@ -13,13 +13,11 @@ use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use super::connection::READ_BYTES;
-use super::socket::{IoSlices, Socket};
+use super::socket::{IoSlices, SLICES_MAX, Socket};
 use crate::store::Garbage;
 
 /// Bytes written before other tasks of the thread get their turn: a reader on the same machine takes all that it is given.
 pub(super) const WRITE_BYTES: usize = 512 << 10;
-/// What Linux takes in one call (`IOV_MAX`).
-const SLICES_MAX: usize = 1024;
 /// What keeps one, about: each may have a single short reply.
 const PARCEL_BYTES: usize = 192;
 
@@ -102,10 +100,10 @@ impl Unsent {
         self.parcels.front().map(|first| self.bytes() - first.bytes)
     }
 
-    /// Takes all out of a rope.
+    /// Takes all out of a rope. If that is nothing, the socket is flushed all the same.
     pub(super) fn push(&mut self, rope: &mut Rope) {
         let (bytes, copied_bytes) = (rope.len(), rope.copied().len());
-        if bytes > 0 {
+        if bytes > 0 || self.parcels.is_empty() {
             let pieces = rope.take_pieces();
             let mut parcel = Parcel { pieces, bytes, copied_bytes, own_bytes: 0, at: 0, offset: 0 };
             self.bytes += bytes;
@@ -144,7 +142,7 @@ impl Unsent {
     /// As [`Socket::offer`], of the next piece.
     pub(super) fn offer(&mut self, socket: &mut Socket) -> io::Result<usize> {
         let Some(first) = self.parcels.front_mut() else { return Ok(0) };
-        let taken = first.next_slices().first().map_or(Ok(0), |slice| socket.offer(slice))?;
+        let taken = socket.offer(first.next_slices().first().map_or(&[], |slice| slice))?;
         first.advance(taken);
         Ok(taken)
     }

@@ -121,7 +121,7 @@ mod tests {
 
     #[tokio::test]
     async fn nothing_behind_a_refused_frame_is_applied() {
-        let executor = Executor::start(1).unwrap();
+        let executor = Executor::start(1, false).unwrap();
         let (mut aside, kept) = keeping(&executor);
         for frame in ["first", "", "behind"] {
             aside.take(Bytes::from_static(frame.as_bytes()), None);
@@ -135,7 +135,7 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_that_wait_fill_it_and_short_frames_hardly() {
-        let executor = Executor::start(1).unwrap();
+        let executor = Executor::start(1, false).unwrap();
         let (mut aside, _) = keeping(&executor);
         aside.take(vec![0; BYTES_MAX].into(), None);
         for _ in 0..1000 {

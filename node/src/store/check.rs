@@ -53,13 +53,15 @@ impl Table {
             assert!(segment.len() <= SEGMENT_ENTRIES_MAX || depth == DEPTH_MAX);
             assert!(segment.living_bytes() <= SEGMENT_BYTES_MAX || depth == DEPTH_MAX);
             segment.check();
-            assert!(self.dues.soonest <= segment.soonest, "nothing is due before the soonest");
+            assert!(self.dues.soonest <= self.soonest(index), "nothing is due before the soonest");
             let is_ahead = range.until > self.dues.at;
-            assert!(is_ahead || self.dues.ahead <= segment.soonest, "nor before what the search knows");
+            assert!(is_ahead || self.dues.ahead <= self.soonest(index), "nor before what the search knows");
             for entry in segment.iter() {
                 let position = HashPosition::of(self.seed, entry.key());
                 assert!(range.contains(position), "an entry is in its segment");
                 assert!(self.find(position, entry.key()).is_some(), "an entry is found");
+                let known = segment.horizon.min(self.dues.agenda(index).due_at(position));
+                assert!(known <= entry.first_due(), "what is due before the horizon is listed");
             }
             deepest += usize::from(depth == self.depth);
             bytes += segment.heap_bytes();

@@ -25,10 +25,14 @@ pub const DATABASES: u16 = 16;
 /// The stored form of a key in a room.
 #[must_use]
 pub fn stored(room: u8, key: &[u8]) -> Cow<'_, [u8]> {
-    if room == 0 && key.first() != Some(&MARK) {
-        return Cow::Borrowed(key);
-    }
-    Cow::Owned([&[MARK, room], key].concat())
+    mark_of(room, key).map_or(Cow::Borrowed(key), |mark| Cow::Owned([&mark, key].concat()))
+}
+
+/// What stands before a key in that form.
+#[must_use]
+#[inline]
+pub fn mark_of(room: u8, key: &[u8]) -> Option<[u8; 2]> {
+    (room != 0 || key.first() == Some(&MARK)).then_some([MARK, room])
 }
 
 /// A stored key that tells its room; the usual ones take no allocation.

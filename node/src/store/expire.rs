@@ -4,6 +4,7 @@
 //! Not here: hiding expired keys from readers, which commands do themselves.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use korum_protocol::map::PartitionId;
@@ -12,6 +13,7 @@ use super::partition::{Partition, Role};
 use super::{Garbage, Swept};
 use crate::admin::stats::Counter;
 use crate::dispatch::{publish, track};
+use crate::env::Tick;
 use crate::executor::{Effort, worker_number};
 use crate::node::Node;
 use crate::replication::effect::Effects;
@@ -27,17 +29,37 @@ const KEYS_AT_ONCE: usize = 64;
 /// It works so many times as long as a connection before it lets others go: there is one of it, and many of those.
 const TURNS: u32 = 2;
 
+/// How far the rounds of a node have come: every partition has had its turn since this moment, unless it is 0.
+#[derive(Default)]
+pub struct Expiry(AtomicU64);
+
+impl Expiry {
+    /// For how long a partition has waited for its turn at most.
+    #[must_use]
+    pub fn lag(&self, now: Tick) -> Duration {
+        match self.0.load(Relaxed) {
+            0 => Duration::ZERO,
+            since => now.since(Tick(since)),
+        }
+    }
+}
+
 /// Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
     let (mut effects, mut effort) = (Effects::new(true), Effort::default());
+    let mut began = [node.clock().now(); ROUNDS];
     for round in (0..ROUNDS).cycle() {
+        node.expiry.0.store(began[round].0, Relaxed);
         tokio::time::sleep(ROUND).await;
         if !node.live.expires_actively() {
             continue;
         }
-        for id in (round..node.store().len()).step_by(ROUNDS) {
+        began[round] = node.clock().now();
+        let ids = (round..node.store().len()).step_by(ROUNDS).map(|id| id as PartitionId);
+        // One that has come just now has its turn a second later.
+        for id in ids.filter(|&id| node.store().is_served(id)) {
             loop {
-                let swept = sweep(&node, id as PartitionId, &mut effects, &mut effort);
+                let swept = sweep(&node, id, &mut effects, &mut effort);
                 effort.rest().await;
                 if swept.is_done {
                     break;
@@ -48,21 +70,23 @@ pub async fn run(node: Arc<Node>) {
 }
 
 fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effort) -> Swept {
-    let now_ms = node.clock().wall_ms();
     // What a slow command holds is swept another time.
     let Some(mut guard) = node.store().try_lock(id) else { return Swept::NOTHING };
+    if guard.keyspace.next_deadline().is_none_or(|deadline| deadline >= node.clock().wall_ms()) {
+        guard.spare_the_count();
+        return Swept::NOTHING;
+    }
     let partition = &mut *guard;
     let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
         return Swept::NOTHING;
     };
-    let is_due = keyspace.next_deadline().is_some_and(|deadline| deadline < now_ms);
-    if !is_due || !node.is_leased() || primary.admits(true) != Admission::Ready {
+    if !node.is_leased() || primary.admits(true) != Admission::Ready {
         return Swept::NOTHING;
     }
     let began = node.clock().now();
     effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
     effects.notices.want(node.live.notify_classes());
-    let swept = keyspace.sweep(now_ms, KEYS_AT_ONCE, effects);
+    let swept = keyspace.sweep(node.clock().wall_ms(), KEYS_AT_ONCE, effects);
     if effects.count() > 0 {
         primary.replicate(id, history, keyspace, effects);
     }

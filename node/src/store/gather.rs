@@ -39,6 +39,8 @@ const WASTE_MUCH: u64 = 96;
 const WASTE_WHILE_MOVING: u64 = 512;
 /// If it has changed by less since the last round, that was in vain.
 const WASTE_STEP: u64 = 16;
+/// So was one that has left less than this part of the pages.
+const LEFT_PART: usize = 128;
 
 /// What an allocator can give back or use for other sizes: that much, as a power of two. (A page of mimalloc, or a part of
 /// one with large blocks.)
@@ -69,6 +71,11 @@ impl Mover {
     /// Counts a look.
     pub fn look(&mut self) {
         self.left = self.left.saturating_sub(1);
+    }
+
+    /// Pages in which it knows of something.
+    fn pages(&self) -> usize {
+        self.used.values().filter(|&&used| used > 0).count()
     }
 
     /// What is used of the page in which an allocation begins.
@@ -241,14 +248,17 @@ impl Cursor {
 pub async fn run(node: Arc<Node>) {
     allocator::share_gaps();
     let (mut again, mut took) = (Again::new(node.clock().now()), PAUSE);
+    // Buffers come and go: after a round in vain only more waste than that had is news, unless memory is short.
+    let mut in_vain = 0;
     loop {
         node.limit.overhead.wasteful().await;
         let (waste, began) = (node.limit.overhead.waste(), node.clock().now());
         // Partitions that leave make new gaps, and their streams need the processor.
         let is_early = !node.is_half_full() && waste <= WASTE_WHILE_MOVING && has_moves(&node);
-        if !is_early && again.is_due(began, waste, WASTE_STEP, took) {
+        let seen = if node.is_half_full() { waste } else { waste.max(in_vain) };
+        if !is_early && again.is_due(began, seen, WASTE_STEP, took) {
             node.limit.note_gathering(true);
-            round(&node).await;
+            in_vain = if round(&node).await { 0 } else { seen };
             node.limit.note_gathering(false);
             took = PAUSE.max(node.clock().now().since(began));
         }
@@ -262,26 +272,30 @@ fn has_moves(node: &Node) -> bool {
     view.exceptions().any(|(_, row)| is_mine(row) && is_moving(&view, row))
 }
 
-/// Goes through everything twice, to count and to move.
-async fn round(node: &Node) {
-    let mut mover = Mover::default();
-    for is_counting in [true, false] {
-        mover.is_counting = is_counting;
-        for id in 0..node.store().len() {
-            let mut cursor = Cursor::START;
-            while !step(node, id as PartitionId, &mut cursor, &mut mover) {
-                mover.left = LOOKS;
-                if node.limit.is_awaited() || node.is_half_full() && node.limit.overhead.waste() > WASTE_MUCH
-                {
-                    tokio::task::yield_now().await;
-                } else {
-                    tokio::time::sleep(PAUSE).await;
-                }
+/// Goes through everything twice, to count and to move; false if that was in vain.
+async fn round(node: &Node) -> bool {
+    let mut mover = Mover { is_counting: true, ..Mover::default() };
+    walk(node, &mut mover).await;
+    let pages = mover.pages();
+    mover.is_counting = false;
+    walk(node, &mut mover).await;
+    // What was left belongs to the threads that had asked for it.
+    node.executor().on_each(allocator::tidy);
+    mover.pages() <= pages - pages.div_ceil(LEFT_PART)
+}
+
+async fn walk(node: &Node, mover: &mut Mover) {
+    for id in 0..node.store().len() {
+        let mut cursor = Cursor::START;
+        while !step(node, id as PartitionId, &mut cursor, mover) {
+            mover.left = LOOKS;
+            if node.limit.is_awaited() || node.is_half_full() && node.limit.overhead.waste() > WASTE_MUCH {
+                tokio::task::yield_now().await;
+            } else {
+                tokio::time::sleep(PAUSE).await;
             }
         }
     }
-    // What was left belongs to the threads that had asked for it.
-    node.executor().on_each(allocator::tidy);
 }
 
 /// Gathers in a partition until the mover is tired; true if it has come to the end, or somebody holds the partition: what
@@ -298,6 +312,7 @@ impl Partition {
         }
         // Each of thousands of partitions has these, and each of them would keep a page.
         mover.row(&mut self.keyspace.table.segments);
+        self.keyspace.table.dues.gather(mover);
         self.keyspace.ghost.gather(mover);
         self.history.gather(mover);
         true

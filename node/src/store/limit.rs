@@ -4,7 +4,7 @@
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
 //! node (`here`) and on those that have copies (`peers`), values on their way (`coming`, `booking`) and copies of them (`scratch`),
 //! who gives how much (`shares`), making it (`evictor`), which keys go (`evict`, `pins`), writes that bring more than they tell
-//! (`surplus`, `leeway`, `stretch`), what counts beside data (`overhead`), and what does not (`passing`, `shedding`).
+//! (`surplus`, `leeway`, `stretch`), what counts beside data (`overhead`), and what does not (`passing`, `shedding`, `vacancy`).
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
 //! copies of says so to their primaries (`tell`), and they evict for it.
@@ -29,6 +29,7 @@ mod stretch;
 mod surplus;
 mod swell;
 mod tell;
+mod vacancy;
 mod watch;
 
 use std::sync::Arc;
@@ -108,7 +109,8 @@ pub struct Limit {
     scratches: Scratches,
     stretches: Stretches,
     swell: Swell,
-    ration: Ration,
+    /// What may be written while far too much is resident.
+    pub ration: Ration,
     shares: ArcSwap<Shares>,
     here: Here,
     /// Nodes that have copies, and too little room for them.

@@ -11,6 +11,7 @@
 
 use std::ops::Range;
 
+use super::agenda::NEVER;
 use super::arena::Arena;
 use super::entry::{self, Draft, EntryRef, Outline, Taken};
 use super::evict::Heat;
@@ -45,8 +46,6 @@ const FETCHED_BYTES: usize = 88;
 const AHEAD_BYTES: usize = 512;
 /// So many dead bytes are not worth moving anything.
 const DEAD_BYTES_MIN: usize = 256;
-/// After an eviction, this part of what entries take is.
-const DEAD_PART: usize = 64;
 
 /// What finding an entry needs stands in the first line of a cache: the index and the arena's first chunk.
 #[derive(Debug)]
@@ -58,8 +57,8 @@ pub(super) struct Segment {
     pub(super) depth: u32,
     /// Bytes of dead entries.
     dead: u32,
-    /// No deadline of a key or of a field lies before this moment, Unix ms.
-    pub(super) soonest: u64,
+    /// No deadline of a key or of a field lies before this moment, Unix ms, unless it is listed (`dues`).
+    pub(super) horizon: u64,
     wide: WideValues,
 }
 
@@ -71,7 +70,7 @@ impl Segment {
             index: Index::default(),
             depth,
             dead: 0,
-            soonest: u64::MAX,
+            horizon: NEVER,
             arena: Arena::default(),
             wide: WideValues::default(),
         }
@@ -264,13 +263,8 @@ impl Segment {
         entry::set_access(self.arena.at_mut(offset), access);
     }
 
-    fn note_due(&mut self, due: u64) {
-        self.soonest = self.soonest.min(due);
-    }
-
     /// Writes an entry behind all others and returns its offset.
     fn append(&mut self, draft: Draft<'_>) -> usize {
-        self.note_due(draft.first_due());
         let draft = if self.arena.used() > PACKED_ARENA_MAX { draft.widened() } else { draft };
         let (offset, place) = self.arena.push(draft.packed_len());
         draft.write(place, &mut self.wide);
@@ -293,10 +287,8 @@ impl Segment {
         bucket: usize,
         draft: Draft<'a>,
     ) -> Result<Option<Value>, Draft<'a>> {
-        let (due, offset) = (draft.first_due(), self.reference(bucket).offset());
-        let old = draft.overwrite(self.arena.at_mut(offset), &mut self.wide)?;
-        self.note_due(due);
-        Ok(old)
+        let offset = self.reference(bucket).offset();
+        draft.overwrite(self.arena.at_mut(offset), &mut self.wide)
     }
 
     /// Writes an entry anew, behind all others; the old value is returned if it was kept beside the arena.
@@ -320,11 +312,7 @@ impl Segment {
     /// Changes the deadline in place, if there is room.
     pub(super) fn set_deadline(&mut self, bucket: usize, deadline_ms: Option<u64>) -> bool {
         let offset = self.reference(bucket).offset();
-        let is_done = entry::set_deadline(self.arena.at_mut(offset), deadline_ms);
-        if is_done {
-            self.note_due(deadline_ms.unwrap_or(u64::MAX));
-        }
-        is_done
+        entry::set_deadline(self.arena.at_mut(offset), deadline_ms)
     }
 
     /// Writes an entry anew with another deadline.
@@ -336,15 +324,8 @@ impl Segment {
     }
 
     /// Changes the value of an entry, which is kept beside the arena under this number.
-    pub(super) fn change<R>(
-        &mut self,
-        bucket: usize,
-        number: u32,
-        change: impl FnOnce(&mut Value) -> R,
-    ) -> R {
-        let result = self.wide.change(number, |wide| change(wide.value_mut()));
-        self.note_due(self.get(bucket).first_due());
-        result
+    pub(super) fn change<R>(&mut self, number: u32, change: impl FnOnce(&mut Value) -> R) -> R {
+        self.wide.change(number, |wide| change(wide.value_mut()))
     }
 
     /// The value of an entry that is removed or written anew at once.
@@ -437,7 +418,7 @@ impl Segment {
     fn adopt(&mut self, seed: u64, hash: u64, source: &mut Segment, offset: usize) {
         let entry = source.at(offset);
         let (number, bytes) = (entry.wide_number(), entry.packed());
-        self.note_due(entry.first_due());
+        self.horizon = self.horizon.min(entry.first_due());
         let (moved, place) = self.arena.push(bytes.len());
         place.copy_from_slice(bytes);
         if let Some(kept) = number.and_then(|number| source.wide.remove(number)) {
@@ -509,11 +490,13 @@ impl Segment {
         }
     }
 
-    /// Moves the living entries together if what is dead counts, beside all that they take.
-    pub(super) fn compact_dead(&mut self) {
-        if DEAD_PART * self.dead as usize > self.entry_bytes() {
-            self.compact();
+    /// Moves the living entries together if what is dead is more than a `part` of all that they take; their bytes if so.
+    pub(super) fn compact_dead(&mut self, part: usize) -> usize {
+        if part * self.dead as usize <= self.entry_bytes() {
+            return 0;
         }
+        self.compact();
+        self.living_bytes()
     }
 
     /// Splits it by the bit of positions behind `depth - 1` bits.
@@ -578,7 +561,6 @@ impl Segment {
             );
             let Outline { key, packed_len, heap_bytes } = entry.outline();
             assert_eq!((key, packed_len, heap_bytes), (entry.key(), entry.packed_len(), entry.heap_bytes()));
-            assert!(entry.first_due() >= self.soonest, "no deadline is sooner than the soonest");
             if let Some(number) = entry.wide_number() {
                 assert!(self.wide.get(number).is_some(), "a value is where its entry says");
                 wide += 1;

@@ -12,6 +12,8 @@
 
 use smallvec::SmallVec;
 
+use super::agenda::NEVER;
+use super::dues::Dues;
 use super::entry::{Draft, EntryRef, Taken};
 use super::gather::{Cursor, Mover};
 use super::keyspace::{Place, Seen};
@@ -51,27 +53,6 @@ pub struct Table {
     pub(super) dues: Dues,
 }
 
-/// What is known of deadlines without looking at them, Unix ms.
-#[derive(Debug)]
-pub(super) struct Dues {
-    /// No deadline lies before this moment.
-    pub soonest: u64,
-    /// Where the search goes on.
-    pub at: HashPosition,
-    /// What `soonest` becomes when it has come to the end.
-    pub ahead: u64,
-}
-
-impl Dues {
-    fn note(&mut self, due: u64) {
-        self.soonest = self.soonest.min(due);
-        // Before it has begun, everything is still to be looked at.
-        if self.at > HashPosition::START {
-            self.ahead = self.ahead.min(due);
-        }
-    }
-}
-
 impl Table {
     pub(super) fn new(seed: u64) -> Self {
         Self {
@@ -83,7 +64,7 @@ impl Table {
             deepest: 0,
             len: 0,
             segment_bytes: 0,
-            dues: Dues { soonest: u64::MAX, at: HashPosition::START, ahead: u64::MAX },
+            dues: Dues::NONE,
         }
     }
 
@@ -105,6 +86,7 @@ impl Table {
             + self.segments.capacity() * size_of::<Segment>()
             + if self.directory.spilled() { self.directory.capacity() * size_of::<u32>() } else { 0 }
             + self.free.capacity() * size_of::<u32>()
+            + self.dues.heap_bytes()
     }
 
     /// What the living entries take, bytes, without the room that is kept free beside them.
@@ -164,12 +146,9 @@ impl Table {
     #[inline(always)]
     fn on<R>(&mut self, segment: usize, work: impl FnOnce(&mut Segment) -> R) -> R {
         let segment = &mut self.segments[segment];
-        let (before, soonest) = (segment.heap_bytes(), segment.soonest);
+        let before = segment.heap_bytes();
         let result = work(segment);
         self.segment_bytes = self.segment_bytes + segment.heap_bytes() - before;
-        if segment.soonest < soonest {
-            self.dues.note(segment.soonest);
-        }
         result
     }
 
@@ -231,6 +210,7 @@ impl Table {
         let bytes = draft.packed_len();
         let index = self.make_room(position, |segment| segment.is_ripe(bytes, position.table_hash()));
         let seed = self.seed;
+        self.note_due(index, position, draft.first_due());
         self.on(index, |segment| segment.insert(seed, position.table_hash(), draft));
         self.len += 1;
     }
@@ -244,23 +224,26 @@ impl Table {
     /// The same, without a use.
     #[inline(always)]
     fn rewrite(&mut self, position: HashPosition, slot: Slot, draft: Draft<'_>) -> Option<Value> {
-        match self.on(slot.segment, |segment| segment.overwrite(slot.bucket, draft)) {
-            Ok(old) => old,
+        let due = draft.first_due();
+        let (slot, old) = match self.on(slot.segment, |segment| segment.overwrite(slot.bucket, draft)) {
+            Ok(old) => (slot, old),
             Err(draft) => {
                 let slot = self.make_room_again(position, slot, draft.packed_len());
-                self.on(slot.segment, |segment| segment.replace(slot.bucket, draft))
+                (slot, self.on(slot.segment, |segment| segment.replace(slot.bucket, draft)))
             }
-        }
+        };
+        self.note_due(slot.segment, position, due);
+        old
     }
 
     /// Sets or takes away a deadline.
-    pub(super) fn set_deadline(&mut self, position: HashPosition, slot: Slot, deadline_ms: Option<u64>) {
-        if self.on(slot.segment, |segment| segment.set_deadline(slot.bucket, deadline_ms)) {
-            return;
+    pub(super) fn set_deadline(&mut self, position: HashPosition, mut slot: Slot, deadline_ms: Option<u64>) {
+        if !self.segments[slot.segment].set_deadline(slot.bucket, deadline_ms) {
+            // A deadline takes less than any header.
+            slot = self.make_room_again(position, slot, 2 * self.get(slot).packed_len());
+            self.on(slot.segment, |segment| segment.move_deadline(slot.bucket, deadline_ms));
         }
-        // A deadline takes less than any header.
-        let slot = self.make_room_again(position, slot, 2 * self.get(slot).packed_len());
-        self.on(slot.segment, |segment| segment.move_deadline(slot.bucket, deadline_ms));
+        self.note_due(slot.segment, position, deadline_ms.unwrap_or(NEVER));
     }
 
     /// Changes a value: in place, or taken out of its entry for that if it is short. `change` also says whether it is to be
@@ -273,7 +256,9 @@ impl Table {
     ) -> R {
         let entry = self.get(slot);
         if let Some(number) = entry.wide_number() {
-            return self.on(slot.segment, |segment| segment.change(slot.bucket, number, change)).0;
+            let (result, _) = self.on(slot.segment, |segment| segment.change(number, change));
+            self.note_due(slot.segment, place.position, self.get(slot).first_due());
+            return result;
         }
         let (mut value, deadline_ms, access) =
             (workbench::lend(entry.value()), entry.deadline_ms(), entry.access());
@@ -300,6 +285,9 @@ impl Table {
         self.segment_bytes -= old.heap_bytes();
         let [lower, upper] = old.split(self.seed, depth);
         self.segment_bytes += lower.heap_bytes() + upper.heap_bytes();
+        self.dues.forget(index);
+        // A search that stands in the middle of it does not come back to that half.
+        self.dues.note(lower.horizon);
         self.segments[index] = lower;
         let upper_index = match self.free.pop() {
             Some(free) => {
@@ -373,6 +361,7 @@ impl Table {
             kept.absorb(self.seed, gone);
             kept.depth = depth - 1;
             self.segment_bytes = self.segment_bytes + kept.heap_bytes() - before;
+            self.dues.forget(neighbour);
             self.free.push(neighbour as u32);
             self.point(prefix >> 1, depth - 1, index as u32);
             if depth == self.depth {
@@ -435,23 +424,14 @@ impl Table {
         self.segments.iter().max_by_key(|segment| segment.entry_bytes())
     }
 
-    /// Says from when on something of the segment of `position` is due.
-    pub(super) fn set_soonest(&mut self, position: HashPosition, soonest: u64) {
-        if let Some(index) = self.segment_index(position) {
-            self.segments[index].soonest = soonest;
-        }
-    }
-
     /// The segment in which `position` lies, for changes that no account follows.
     pub(super) fn segment_mut(&mut self, position: HashPosition) -> Option<&mut Segment> {
         self.segment_index(position).map(|index| &mut self.segments[index])
     }
 
-    /// Leaves little dead in the segment of `position`.
-    pub(super) fn compact(&mut self, position: HashPosition) {
-        if let Some(index) = self.segment_index(position) {
-            self.on(index, Segment::compact_dead);
-        }
+    /// As [`Segment::compact_dead`], for the segment of `position`.
+    pub(super) fn compact(&mut self, position: HashPosition, part: usize) -> usize {
+        self.segment_index(position).map_or(0, |index| self.on(index, |segment| segment.compact_dead(part)))
     }
 
     /// Moves scattered allocations from the cursor on, until the mover is tired; true if it has come to the end.

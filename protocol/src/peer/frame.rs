@@ -25,12 +25,13 @@
 //! | 19 | a primary tells its copies how often keys were used (the node's `store::evict::uses`) |
 //! | 20 | a replica tells its primaries which keys were read there (the node's `dispatch::copy_reads`) |
 //! | 21 | a node that forwards says how many bytes of replies it has room for (the node's `net::portion`), and leaves long scripts out (`dispatch::brief`) |
+//! | 22 | the keys of a glance tell their database (the node's `dispatch::glance`) |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 21;
+pub const VERSION: u8 = 22;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

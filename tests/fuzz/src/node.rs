@@ -64,7 +64,7 @@ pub fn config(input: &[u8]) {
 pub fn glance(input: &[u8]) {
     let (mut rest, mut keys) = (input, Vec::new());
     while let Some((slot, key)) = take_key(&mut rest) {
-        put_key(&mut keys, slot, key);
+        put_key(&mut keys, slot, None, key);
         assert_eq!(keys.len() + rest.len(), input.len());
     }
     assert!(input.starts_with(&keys));

@@ -34,6 +34,7 @@ pub(crate) fn example(port: PortKind) -> InfoSnapshot {
         blocked_clients: 0,
         clients_bytes: 0,
         parked: 0,
+        expiry_lag: Duration::ZERO,
         served: 0,
         topics: [3, 2, 1],
         tracking: [1, 5, 0],
@@ -147,12 +148,13 @@ fn a_section_needs_the_figures_that_it_shows_and_no_others() {
         with(|it| it.counts.primary = 77),
         with(|it| it.commands.clear()),
         with(|it| (it.process.resident_bytes, it.process.user_seconds) = (77, 77.0)),
+        with(|it| (it.blocked_clients, it.clients_bytes) = (77, 77)),
     ];
     for (title, _) in SECTIONS {
         let names = &[title.as_bytes()];
-        let Needs { measures, counts, commands, process } = Needs::of(names);
+        let Needs { measures, counts, commands, process, clients } = Needs::of(names);
         let differs = others.each_ref().map(|other| text(other, names) != text(&with(|_| {}), names));
-        assert_eq!(differs, [measures, counts, commands, process], "{title}");
+        assert_eq!(differs, [measures, counts, commands, process, clients], "{title}");
     }
 }
 

@@ -64,6 +64,7 @@ metrics! {
         }
     };
     Counter "korum_keys_expired_total" [] "Keys removed because their time was over." |it, out| out.one(it.info.totals.get(Expired));
+    Gauge "korum_expiry_lag_seconds" [] "Longest time for which a partition was not searched for expired keys: about 1, and more while very many expire." |it, out| out.one(it.info.expiry_lag.as_secs_f64());
     Counter "korum_keys_evicted_total" [] "Keys removed to make room." |it, out| out.one(it.info.totals.get(Evicted));
 
     Gauge "korum_memory_used_bytes" [] "Memory that maxmemory bounds." |it, out| out.one(it.info.used_bytes);

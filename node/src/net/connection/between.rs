@@ -3,16 +3,14 @@
 //! For: running and counting it; while it waits, passing messages on to its client, and noticing that this has gone.
 //! Not here: which commands those are (`take`), what they do (`dispatch::{alone, blocking}`).
 
-use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::resp::Args;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
-use tokio::io::AsyncWriteExt;
 
 use super::{Connection, Refusal};
 use crate::admin::stats::Counter;
@@ -23,6 +21,7 @@ use crate::net::clients::{Client, LEAVING, Unblock};
 use crate::net::large::MESSAGES_BYTES;
 use crate::net::measure::Measure;
 use crate::net::socket::Socket;
+use crate::net::spool::Unsent;
 
 /// Pause between looks whether a client that waits and has sent more is still there. `WAIT` goes on for as long after it
 /// has closed: a client may send its last command, close its side, and read on.
@@ -31,7 +30,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// Messages that a client is sent while its command waits.
 #[derive(Default)]
 struct Meanwhile {
-    unwritten: VecDeque<Bytes>,
+    unsent: Unsent,
     /// Of all that have left its outbox.
     bytes: usize,
 }
@@ -182,15 +181,14 @@ impl Meanwhile {
         }
         client.set_unwritten(messages.len());
         self.bytes += messages.len();
-        self.unwritten = messages.take_pieces();
+        self.unsent.push(&mut messages);
     }
 
     /// Writes what has left the outbox. Safe to cancel.
     async fn finish(&mut self, socket: &mut Socket) -> io::Result<()> {
-        while let Some(piece) = self.unwritten.front_mut() {
-            socket.write_all_buf(piece).await?;
-            self.unwritten.pop_front();
+        while self.unsent.bytes() > 0 {
+            poll_fn(|context| self.unsent.poll_send(socket, context, drop)).await?;
         }
-        socket.flush().await
+        Ok(())
     }
 }

@@ -19,7 +19,7 @@ use crate::env::Tick;
 use crate::net::client::Spooled;
 use crate::net::inflow::Inflow;
 use crate::net::portion::Holding;
-use crate::net::socket::Socket;
+use crate::net::socket::{Socket, UNFLUSHED_BYTES_MAX};
 use crate::net::spool::{Unread, Unsent, WRITE_BYTES};
 use crate::node::Node;
 
@@ -43,6 +43,8 @@ pub(super) struct Jam {
     pub unsent: Unsent,
     /// When the socket last took something, or the first of what waits came.
     moved: Tick,
+    /// When requests were last taken from it meanwhile.
+    received: Tick,
     counted: Tick,
     /// The client will send nothing more.
     has_ended: bool,
@@ -64,6 +66,8 @@ enum Step {
     Sent(usize),
     Received(usize),
     Outrun,
+    Counted,
+    /// The socket has just been tried in vain.
     Waited,
 }
 
@@ -110,9 +114,14 @@ impl Connection {
         }
     }
 
+    /// The same behind a round, which has answered one read at most.
+    pub(super) fn until_outrun_at_rest(&self) -> Until {
+        self.until_outrun(READ_BYTES, true)
+    }
+
     /// For messages in the output buffer: they hold up no requests that are run behind unread replies.
     pub(in crate::net) fn until_told(&self) -> Until {
-        if self.jam.unsent.bytes() > 0 { self.until_outrun(READ_BYTES, true) } else { Until::Sent }
+        if self.jam.unsent.bytes() > 0 { self.until_outrun_at_rest() } else { Until::Sent }
     }
 
     /// Writes the output buffer behind what waits already.
@@ -155,10 +164,12 @@ impl Connection {
                 Step::Received(bytes) => {
                     self.jam.has_ended = bytes == 0;
                     unrested += bytes;
+                    self.jam.received = self.node.clock().now();
                     self.bound_unread()?;
                 }
                 Step::Outrun => break,
-                Step::Waited => {}
+                Step::Waited if self.is_stuck_for_too_long() => return Err(io::ErrorKind::TimedOut.into()),
+                Step::Waited | Step::Counted => {}
             }
             if unrested >= WRITE_BYTES {
                 unrested = 0;
@@ -175,7 +186,7 @@ impl Connection {
             jam.counted = now;
             jam.unsent.count_anew();
             place.client.set_shared_bytes(jam.unsent.bytes() - jam.unsent.own_bytes());
-            return Ok(Step::Waited);
+            return Ok(Step::Counted);
         }
         let left = still.saturating_sub(now.since(jam.moved));
         // Who is killed still gets what its socket takes at once.
@@ -204,6 +215,12 @@ impl Connection {
         stillness(unread.bytes() + unsent.own_bytes(), parts.fold(0.0, f64::max))
     }
 
+    /// Has its client neither read nor sent for as long as it may be silent? Not while it is kept from sending.
+    fn is_stuck_for_too_long(&self) -> bool {
+        let since = (self.jam.moved + self.stillness_needed()).max(self.jam.received);
+        self.silence_max().is_some_and(|longest| self.node.clock().now() >= since + longest)
+    }
+
     fn bound_unread(&self) -> io::Result<()> {
         if self.jam.unread.bytes() <= self.node.live.client_query_buffer_limit() {
             return Ok(());
@@ -221,7 +238,8 @@ impl Connection {
     }
 
     fn tell_spooled(&mut self) {
-        let (requests, replies) = (self.jam.unread.bytes(), self.jam.unsent.own_bytes());
+        let in_session = if self.socket.is_flushed() { 0 } else { UNFLUSHED_BYTES_MAX };
+        let (requests, replies) = (self.jam.unread.bytes(), self.jam.unsent.own_bytes() + in_session);
         self.place.client.set_spooled(Spooled { requests, replies });
         if replies == 0 {
             self.place.client.set_shared_bytes(0);

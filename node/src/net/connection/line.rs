@@ -7,7 +7,6 @@
 
 use std::io;
 
-use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec};
 
 use super::Connection;
@@ -15,6 +14,7 @@ use super::talk::{Heard, rest_until};
 use crate::net::client::Rest;
 use crate::net::front::{Write, scratch_of_transaction};
 use crate::net::inflow::{Inflow, scratch_for};
+use crate::net::input::Shape;
 use crate::net::intake::{LIMIT_PART, LONG_REQUEST_BYTES, Turn};
 use crate::net::large::LARGE_REQUEST_BYTES;
 use crate::store::limit::{OUT_OF_MEMORY, Scratch};
@@ -158,8 +158,8 @@ impl Connection {
 
     /// Nothing is kept of the request under way; it is refused at its end.
     fn skip(&mut self, refusal: Refusal) {
-        let come = std::mem::take(&mut self.input).freeze();
-        self.input = BytesMut::from(&come[self.parser.shed(&come)..]);
+        let come = self.input.renew(Shape::Usual, 0).freeze();
+        self.input.extend_from_slice(&come[self.parser.shed(&come)..]);
         self.node.discard([come].into_iter().collect());
         self.place.client.set_buffers(self.input.len(), 0);
         self.skipped = Some(refusal);
@@ -201,7 +201,7 @@ impl Connection {
         let ((_, bytes), limit) = (self.extent(), self.node.live.maxmemory());
         if self.input.len() <= 2 * LONG_REQUEST_BYTES {
             // Hundreds may wait: none holds more than it has sent.
-            self.input = BytesMut::from(&self.input[..]);
+            self.input.shrink();
         }
         self.place.client.set_buffers(self.request_bytes(), 0);
         let intake = &self.node.clients.intake;

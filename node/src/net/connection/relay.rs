@@ -33,8 +33,9 @@ use crate::dispatch::short::fetch_route;
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::Glance;
-use crate::net::session::PortKind;
+use crate::net::session::{PortKind, Session};
 use crate::node::Node;
+use crate::store::database::mark_of;
 
 pub(super) use self::luck::Luck;
 
@@ -102,9 +103,9 @@ impl Relay {
     }
 
     /// Begins the trip of the keys that were noted last. Those that nobody else may be asked for are left to this node.
-    pub(super) fn board(&mut self, node: &Node, view: &View, seat: usize, input: &[u8], port: PortKind) {
+    pub(super) fn board(&mut self, node: &Node, view: &View, seat: usize, input: &[u8], session: &Session) {
         let partition = |slot| view.partition_of_slot(slot);
-        let is_here = |slot| port == PortKind::Cluster || node.store().is_served(partition(slot));
+        let is_here = |slot| session.port == PortKind::Cluster || node.store().is_served(partition(slot));
         for &(slot, _) in self.asked.iter().filter(|(slot, _)| !is_here(*slot)) {
             fetch_route(view, partition(slot));
         }
@@ -114,7 +115,8 @@ impl Relay {
             let peer = primary.filter(|&primary| primary != node.id());
             let lane = peer.map_or(&mut self.own, |peer| lane_to(&mut self.others, peer));
             let part = lane.add(seat, trip);
-            glance::put_key(&mut lane.keys, *slot, &input[key.clone()]);
+            let key = &input[key.clone()];
+            glance::put_key(&mut lane.keys, *slot, mark_of(session.database, key), key);
             trip.order.push(part);
             if peer.is_none() {
                 trip.own = Some(part);

@@ -264,7 +264,7 @@ impl Round {
                 now = self.relay.depart(node, now);
                 self.take_back(chairs, now);
             }
-            self.relay.board(node, &view, *seat, &connection.input, connection.session.port);
+            self.relay.board(node, &view, *seat, &connection.input, &connection.session);
             chairs[*seat].receive(member.connection, Awaits::Relay);
         }
         self.come = come;

@@ -27,6 +27,7 @@ use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::ahead::{Next, WORTH_IT, short_requests};
 use crate::net::clients::Flag;
+use crate::net::input::Shape;
 use crate::net::large::LARGE_REQUEST_BYTES;
 use crate::net::measure::Measure;
 use crate::net::portion::PORTION_BYTES_MIN;
@@ -72,8 +73,7 @@ impl Connection {
         self.session.keep_up(&view.users)
             && self.takes_the_short_way()
             && self.takes_short_rows()
-            && self.session.database == 0
-            && !self.session.is_restricted
+            && rights::allow_all_short(&self.session, &self.input)
             && !self.session.no_touch
             && glance::is_possible(&self.node)
             && self.luck.allows()
@@ -113,7 +113,7 @@ impl Connection {
         if !self.session.keep_up(&view.users) {
             return Taken { consumed: 0, after: After::Close, done_at: began };
         }
-        let (mut parser, input) = (std::mem::take(&mut self.parser), std::mem::take(&mut self.input));
+        let (mut parser, input) = (std::mem::take(&mut self.parser), std::mem::take(&mut *self.input));
         let mut ahead = std::mem::take(&mut self.ahead);
         let (mut start, mut last) = (0, None);
         let (mut after, mut portion) = (After::Continue, None);
@@ -211,7 +211,7 @@ impl Connection {
         }
         // What was not taken is parsed again.
         ahead.forget(&mut parser);
-        (self.parser, self.input, self.ahead) = (parser, input, ahead);
+        (self.parser, *self.input, self.ahead) = (parser, input, ahead);
         Taken { consumed: start, after, done_at: now }
     }
 
@@ -231,7 +231,8 @@ impl Connection {
         }
         let (consumed, after) = match self.parser.parse(&self.input) {
             Ok(Parsed::Incomplete) => {
-                self.input.advance(self.parser.shed(&self.input));
+                let shed = self.parser.shed(&self.input);
+                self.input.advance(shed);
                 return Taken { consumed: 0, after: After::Continue, done_at: now };
             }
             Ok(Parsed::Request { consumed } | Parsed::Empty { consumed }) => {
@@ -335,7 +336,7 @@ impl Connection {
             }
             Ok(spec)
                 if length >= LARGE_REQUEST_BYTES
-                    || self.is_fitted && range.start == 0 && length >= HELD_BYTES_MIN
+                    || self.input.is(Shape::Fitted) && range.start == 0 && length >= HELD_BYTES_MIN
                     || slices::are_many(spec, args)
                     || self.is_large_exec(spec) =>
             {

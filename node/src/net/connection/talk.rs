@@ -7,8 +7,9 @@
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
+use bytes::BufMut;
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncReadExt;
 
@@ -18,6 +19,7 @@ use crate::admin::stats::Counter;
 use crate::executor::worker_number;
 use crate::net::client::{BUFFERS_KEPT, Rest};
 use crate::net::clients::{Client, Flag};
+use crate::net::input::Input;
 use crate::net::intake::Turn;
 
 /// A buffer that has grown beyond this is given back when it is empty.
@@ -86,13 +88,14 @@ impl Connection {
             _ if self.output.is_flat() => self.socket.offer(self.output.copied())?,
             _ => self.socket.offer_rope(&self.output)?,
         };
-        if taken == bytes {
+        let is_done = taken == bytes && self.socket.is_flushed();
+        if is_done {
             self.end_write(bytes);
         } else if taken > 0 {
             self.node.stats.of(worker_number()).add_own(Counter::BytesOut, taken as u64);
             self.output = Rope::from(&self.output.flat()[taken..]);
         }
-        Ok(taken == bytes)
+        Ok(is_done)
     }
 
     /// All of the output buffer was written: so many bytes.
@@ -107,7 +110,7 @@ impl Connection {
             self.node.discard([std::mem::take(&mut self.output).into_bytes()].into_iter().collect());
         }
         if self.input.is_empty() && self.input.capacity() > KEPT_BUFFER_BYTES {
-            self.input = BytesMut::new();
+            self.input = Input::default();
         }
     }
 
@@ -123,10 +126,10 @@ impl Connection {
     /// Reads what has come to a connection that is at rest; if there is nothing, `bell` is woken when there is.
     #[inline]
     pub(super) fn poll_request(&mut self, bell: &Waker) -> Poll<Due> {
-        if !self.rewind() {
-            self.input.reserve(READ_BYTES);
+        if !self.input.rewind() {
+            self.input.grow(READ_BYTES);
         }
-        let read = pin!(self.socket.read_buf(&mut self.input)).poll(&mut Context::from_waker(bell));
+        let read = pin!(self.socket.read_buf(&mut *self.input)).poll(&mut Context::from_waker(bell));
         self.place.client.set_rest(if read.is_pending() { Rest::WithBuffers } else { Rest::Not });
         read.map(|read| match read {
             Ok(0) | Err(_) => Due::End,
@@ -214,7 +217,7 @@ impl Connection {
         }
         let most = self.make_room().await;
         let read = async {
-            let count = self.socket.read_buf(&mut (&mut self.input).limit(most)).await?;
+            let count = self.socket.read_buf(&mut (&mut *self.input).limit(most)).await?;
             Ok(if count == 0 { Heard::Closed } else { Heard::Bytes(count) })
         };
         rest_until(&self.place.client, Rest::WithBuffers, read).await
@@ -223,17 +226,19 @@ impl Connection {
     /// Is the connection to be closed since its client has been silent for too long? One that has been for a while
     /// gives its buffers back.
     pub(super) fn is_silent_for_too_long(&mut self) -> bool {
-        let client = &self.place.client;
-        let silent = self.node.clock().now().since(client.last_used());
-        // Those who listen may be silent for as long as they like.
-        let timeout = self.node.live.timeout().filter(|_| !client.has_flag(Flag::Subscribed));
+        let silent = self.node.clock().now().since(self.place.client.last_used());
         if silent >= BUFFERS_KEPT && self.input.is_empty() && self.jam.unread.bytes() == 0 {
             self.jam = Jam::default();
-            self.input = BytesMut::new();
+            self.input = Input::default();
             self.output = Rope::new();
             self.batch.give_back_buffers();
         }
-        timeout.is_some_and(|longest| silent >= longest)
+        self.silence_max().is_some_and(|longest| silent >= longest)
+    }
+
+    /// Those who listen may be silent for as long as they like.
+    pub(super) fn silence_max(&self) -> Option<Duration> {
+        self.node.live.timeout().filter(|_| !self.place.client.has_flag(Flag::Subscribed))
     }
 }
 

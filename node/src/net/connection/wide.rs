@@ -7,10 +7,11 @@
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use bytes::{BufMut, BytesMut};
+use bytes::BufMut;
 use tokio::io::AsyncReadExt;
 
 use super::{Connection, READ_BYTES};
+use crate::net::input::Shape;
 use crate::net::large::LARGE_REQUEST_BYTES;
 
 /// Less than a large request, which has to have a buffer of its own.
@@ -22,27 +23,21 @@ const PORTION_PART: usize = 4;
 /// What TLS gives at a time, bytes (RFC 8446, 5.1).
 const RECORD_BYTES: usize = 16 << 10;
 
-/// How a connection reads.
-#[derive(Default)]
-pub(super) struct Width {
-    /// Its last batch had to wait.
-    pub has_waited: bool,
-    /// Its input buffer was made larger for that.
-    is_wide: bool,
-}
-
 impl Connection {
     /// Is more likely to have come than was read, and worth reading first?
     #[inline]
     pub(super) fn may_read_on(&self) -> bool {
-        self.width.has_waited
-            && (self.input.len() >= RECORD_BYTES || self.input.len() == self.input.capacity())
+        self.has_waited && (self.input.len() >= RECORD_BYTES || self.input.len() == self.input.capacity())
     }
 
     /// Reads what else has come, if that is so; never waits.
     pub(super) fn read_on(&mut self) {
-        let is_midway =
-            || !self.ahead.is_empty() || self.is_fitted || self.turn.is_some() || self.skipped.is_some();
+        let is_midway = || {
+            !self.ahead.is_empty()
+                || self.input.is(Shape::Fitted)
+                || self.turn.is_some()
+                || self.skipped.is_some()
+        };
         if !self.may_read_on() || is_midway() || self.parser.extent().0 > WIDE_BYTES {
             return;
         }
@@ -53,9 +48,8 @@ impl Connection {
         }
         while self.input.len() < width {
             if self.input.len() == self.input.capacity() {
-                let come = std::mem::replace(&mut self.input, BytesMut::with_capacity(width));
+                let come = self.input.renew(Shape::Wide, width);
                 self.input.extend_from_slice(&come);
-                self.width.is_wide = true;
             }
             match self.read_at_once(width - self.input.len()) {
                 0 => return,
@@ -69,17 +63,10 @@ impl Connection {
         if self.jam.unread.bytes() > 0 {
             return self.read_spooled(most);
         }
-        let mut room = (&mut self.input).limit(most);
+        let mut room = (&mut *self.input).limit(most);
         match pin!(self.socket.read_buf(&mut room)).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(read) => read.unwrap_or(0),
             Poll::Pending => 0,
-        }
-    }
-
-    /// Gives such a buffer back before the client is waited for.
-    pub(super) fn narrow(&mut self) {
-        if std::mem::take(&mut self.width.is_wide) {
-            self.input = BytesMut::from(&self.input[..]);
         }
     }
 }

@@ -56,7 +56,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
     let read = async move {
         let mut spare: Option<Box<Batch>> = None;
         let (answered, mut returned) = tokio::sync::mpsc::channel(SPARE_MAX);
-        let mut glancer = Glancer::default();
+        let mut glancer = Glancer::new(reader.version());
         let parkings = Parkings::new(&node, peer_node, tenure.clone(), &replies);
         let mut effort = Effort::default();
         let mut arrivals = Arrivals::at(&node, Inlet::Forward);

@@ -4,18 +4,28 @@
 //! means it is done in a few milliseconds.
 //! Not here: how long each may take (`handshake`).
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::executor::lock;
 use crate::net::clients::Client;
 
-/// Most at a time. Each holds some kilobytes, and a worker finishes thousands in a second.
-const HANDSHAKES_MAX: usize = 512;
+/// So many may always be under way.
+const PLACES_MIN: usize = 512;
+/// What a stranger can make one hold: the longest message that rustls takes.
+const HANDSHAKE_BYTES: u64 = 64 << 10;
 
-/// Those who are at it, oldest first.
+/// How many may be under way at a node that takes `maxclients`, who may hold `budget` bytes, where 0 sets no limit. After a
+/// failover whole pools come at once.
+#[must_use]
+pub fn places(maxclients: usize, budget: u64) -> usize {
+    let fitting = if budget == 0 { usize::MAX } else { (budget / HANDSHAKE_BYTES) as usize };
+    (maxclients / 2).min(fitting).max(PLACES_MIN)
+}
+
+/// Those who are at it, by their ids: oldest first.
 #[derive(Default)]
-pub struct Crowd(Mutex<VecDeque<Arc<Client>>>);
+pub struct Crowd(Mutex<BTreeMap<u64, Arc<Client>>>);
 
 /// A place in the crowd; dropping it gives the place back.
 pub struct Member<'a> {
@@ -24,29 +34,26 @@ pub struct Member<'a> {
 }
 
 impl Crowd {
-    fn clients(&self) -> MutexGuard<'_, VecDeque<Arc<Client>>> {
+    fn clients(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Client>>> {
         lock(&self.0)
     }
 
-    /// A client begins.
-    pub fn join(&self, client: &Arc<Client>) -> Member<'_> {
+    /// A client begins, where there are so many [`places`].
+    pub fn join(&self, client: &Arc<Client>, places: usize) -> Member<'_> {
         let mut clients = self.clients();
-        if clients.len() >= HANDSHAKES_MAX
-            && let Some(oldest) = clients.pop_front()
+        if clients.len() >= places
+            && let Some((_, oldest)) = clients.pop_first()
         {
             oldest.kill();
         }
-        clients.push_back(Arc::clone(client));
+        clients.insert(client.id, Arc::clone(client));
         Member { crowd: self, id: client.id }
     }
 }
 
 impl Drop for Member<'_> {
     fn drop(&mut self) {
-        let mut clients = self.crowd.clients();
-        if let Some(at) = clients.iter().position(|client| client.id == self.id) {
-            clients.remove(at);
-        }
+        self.crowd.clients().remove(&self.id);
     }
 }
 
@@ -59,21 +66,31 @@ mod tests {
     use crate::net::clients::{Place, Registry};
     use crate::net::session::PortKind;
 
+    const PLACES: usize = 9;
+
+    #[test]
+    fn strangers_get_half_of_all_places_and_no_more_memory_than_clients() {
+        assert_eq!(
+            [(10_000, 0), (10_000, 64 << 20), (10_000, 1), (9, 0)].map(|(most, bytes)| places(most, bytes)),
+            [5000, 1024, 512, 512]
+        );
+    }
+
     #[test]
     fn one_too_many_ends_the_oldest() {
         let (registry, crowd) = (Arc::new(Registry::default()), Crowd::default());
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let enter = |_| registry.enter(address, address, PortKind::Client, Tick(0), usize::MAX).unwrap();
-        let places: Vec<Place> = (0..HANDSHAKES_MAX + 2).map(enter).collect();
+        let places: Vec<Place> = (0..PLACES + 2).map(enter).collect();
         let mut members: Vec<_> =
-            places[..HANDSHAKES_MAX].iter().map(|place| crowd.join(&place.client)).collect();
+            places[..PLACES].iter().map(|place| crowd.join(&place.client, PLACES)).collect();
         assert!(places.iter().all(|place| !place.client.is_killed()));
-        let _late = crowd.join(&places[HANDSHAKES_MAX].client);
+        let _late = crowd.join(&places[PLACES].client, PLACES);
         let killed = |places: &[Place]| places.iter().filter(|place| place.client.is_killed()).count();
         assert!(places[0].client.is_killed() && killed(&places) == 1);
         // Whoever is done makes room.
         members.truncate(5);
-        let _later = crowd.join(&places[HANDSHAKES_MAX + 1].client);
+        let _later = crowd.join(&places[PLACES + 1].client, PLACES);
         assert_eq!(killed(&places), 1);
         drop(members);
         assert_eq!(crowd.clients().len(), 2);

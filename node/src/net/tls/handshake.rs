@@ -15,11 +15,12 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector, server};
 
 use super::Tls;
+use super::carrier::{Carrier, TlsStream};
 use super::name::common_name;
 use crate::config::CertificateUser;
 use crate::env::transport::TcpStream;
 use crate::net::clients::Client;
-use crate::net::socket::{Carrier, Socket, TlsStream};
+use crate::net::socket::Socket;
 
 /// Longest time for a client to finish: several round trips to the other side of the world, and a busy machine.
 const WAIT: Duration = Duration::from_secs(5);
@@ -74,12 +75,17 @@ pub struct Certified {
 }
 
 impl Tls {
-    /// Begins with a client. Ended early if the client is killed.
+    /// Begins with a client, in one of so many [`places`](super::places). Ended early if the client is killed.
     ///
     /// # Errors
     /// When it is no TLS, its certificate is not good, or it takes too long.
-    pub async fn accept_client(&self, stream: TcpStream, client: &Arc<Client>) -> Result<Certified, Refused> {
-        let _member = self.crowd.join(client);
+    pub async fn accept_client(
+        &self,
+        stream: TcpStream,
+        client: &Arc<Client>,
+        places: usize,
+    ) -> Result<Certified, Refused> {
+        let _member = self.crowd.join(client, places);
         let present = self.present.load_full();
         let words = format!("-{NO_TLS}\r\n");
         let accepted = tokio::select! {

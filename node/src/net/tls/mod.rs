@@ -3,8 +3,9 @@
 //! For: what new connections use, made anew when a file or a parameter changes; a broken change keeps what is there.
 //! Not here: bytes on an open connection (`net::socket`), what a client may do (`acl`).
 //! Next: `files` reads certificates and keys, `nodes` says who counts as a node, `handshake` begins connections, `crowd`
-//! bounds those that have begun, `name` finds the name in a certificate.
+//! bounds those that have begun, `name` finds the name in a certificate, `carrier` is the socket under a session.
 
+pub mod carrier;
 mod crowd;
 mod files;
 mod handshake;
@@ -32,6 +33,7 @@ use crate::config::{AuthClients, CertificateUser, TlsSettings};
 use crate::env::{Clock, Tick};
 use crate::executor::{blocking, lock};
 use crowd::Crowd;
+pub use crowd::places;
 use files::Stamp;
 pub use handshake::{Certified, NO_TLS, NODES_ONLY, Refused};
 use nodes::AnyNode;
@@ -214,13 +216,12 @@ pub fn check(next: &TlsSettings, present: &TlsSettings) -> Result<(), TlsError> 
 
 impl Wanted {
     fn of(settings: &TlsSettings) -> Self {
-        let has_clients = settings.port != 0 || settings.cluster_port != 0;
         Self {
             cert_file: settings.cert_file.clone(),
             key_file: settings.key_file.clone(),
             ca_cert_file: settings.ca_cert_file.clone(),
             // Without a port for them nobody asks about their certificates.
-            auth_clients: if has_clients { settings.auth_clients } else { AuthClients::No },
+            auth_clients: if settings.has_clients() { settings.auth_clients } else { AuthClients::No },
             user: settings.auth_clients_user,
         }
     }

@@ -29,7 +29,7 @@ fn place() -> Place {
 async fn visit(client: &Tls, node: &Tls) -> (Option<String>, Result<Option<String>, Refused>) {
     let ((left, right), place) = (connect().await, place());
     let (dialed, accepted) =
-        tokio::join!(client.dial_node("node.example:1", left), node.accept_client(right, &place.client));
+        tokio::join!(client.dial_node("node.example:1", left), node.accept_client(right, &place.client, 9));
     let name = match &dialed {
         Ok(Socket::Tls(stream)) => {
             stream.get_ref().1.peer_certificates().and_then(|it| name::common_name(&it[0]))
@@ -112,10 +112,30 @@ async fn who_speaks_no_tls_is_told_so_and_who_says_nothing_can_be_ended() {
         drop(left);
         told
     };
-    let (refused, told) = tokio::join!(node.accept_client(right, &one.client), told);
+    let (refused, told) = tokio::join!(node.accept_client(right, &one.client, 9), told);
     assert!(matches!(refused, Err(Refused::NoTls)));
     assert_eq!(told, format!("-{NO_TLS}\r\n"));
     let (_silent, right) = connect().await;
     one.client.kill();
-    assert!(matches!(node.accept_client(right, &one.client).await, Err(Refused::Late)));
+    assert!(matches!(node.accept_client(right, &one.client, 9).await, Err(Refused::Late)));
+}
+
+#[tokio::test]
+async fn offers_are_taken_until_the_socket_is_full_and_what_is_kept_then_is_flushed() {
+    let tls = Authority::new().tls("node", &[]);
+    let (left, right) = connect().await;
+    let (mut reader, mut writer) =
+        tokio::try_join!(tls.dial_node("node.example:1", left), tls.accept_node(right)).unwrap();
+    let mut sent = Vec::new();
+    for length in [1, 4074, 60_000, 99, 16_384].into_iter().cycle() {
+        let bytes: Vec<u8> = (sent.len()..).take(length).map(|at| (at % 251) as u8).collect();
+        assert_eq!(writer.offer(&bytes).unwrap(), length);
+        sent.extend(bytes);
+        if !writer.is_flushed() {
+            break;
+        }
+    }
+    let mut come = vec![0; sent.len()];
+    tokio::try_join!(writer.flush(), reader.read_exact(&mut come)).unwrap();
+    assert!(come == sent && writer.is_flushed());
 }

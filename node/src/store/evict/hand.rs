@@ -21,6 +21,8 @@ use crate::store::notice::Classes;
 use crate::store::position::HashPosition;
 use crate::store::segment::Segment;
 
+/// This part of a segment may be dead behind a visit.
+const DEAD_PART: usize = 64;
 /// The share of all keys that goes in a round, unless more is wanted. A smaller one tells ages more finely, and more
 /// keys are looked at for each that goes.
 pub const ROUND_SHARE: f64 = 1.0 / 16.0;
@@ -174,7 +176,7 @@ impl Hand {
                 }
             }
             visit.evicted = victims.len();
-            keyspace.table.compact(self.at);
+            keyspace.table.compact(self.at, DEAD_PART);
         }
         self.at = until;
         if until == HashPosition::END {

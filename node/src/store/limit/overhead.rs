@@ -26,6 +26,8 @@ pub(super) const DATA_MIN: u64 = 32 << 20;
 const WASTE_MIN: u64 = 48;
 /// The same with less data than [`DATA_MIN`], in 1/1024 of that: more than a node takes for itself after its start.
 const WASTE_MIN_OF_LITTLE: u64 = 256;
+/// What a connection takes at least, bytes: moving data does nothing about that.
+const CONNECTION_BYTES: u64 = 8 << 10;
 /// The most that an allocator is taken to lose, in 1/1024 of the data.
 const LOSS_MAX: u64 = 512;
 /// By so much of that at most it rises between two looks. What is not counted and stays for half a second pushes data out
@@ -105,11 +107,11 @@ impl Overhead {
         resident.saturating_sub(self.base() + data) * 1024 / data.max(DATA_MIN)
     }
 
-    /// So many bytes are resident beside buffers, with so much data.
-    pub(super) fn note_waste(&self, resident: u64, data: u64) {
-        let waste = self.lost(resident, data);
-        self.waste.store(waste, Relaxed);
-        if waste > if data < DATA_MIN { WASTE_MIN_OF_LITTLE } else { WASTE_MIN } {
+    /// So many bytes are resident beside buffers, with so much data and so many clients.
+    pub(super) fn note_waste(&self, resident: u64, data: u64, clients: usize) {
+        self.waste.store(self.lost(resident, data), Relaxed);
+        let gaps = self.lost(resident.saturating_sub(clients as u64 * CONNECTION_BYTES), data);
+        if gaps > if data < DATA_MIN { WASTE_MIN_OF_LITTLE } else { WASTE_MIN } {
             self.wasteful.notify_one();
         }
     }
@@ -139,6 +141,11 @@ impl Overhead {
 /// What buffers need of a limit, beside the tenth above it, bytes.
 fn reserve(limit: u64) -> u64 {
     BUFFER_BYTES.saturating_sub(limit / 10)
+}
+
+/// What may stay resident above a limit, bytes: a quarter of what buffers leave of the tenth.
+pub(super) fn tolerance(limit: u64) -> u64 {
+    (limit / 10).saturating_sub(BUFFER_BYTES) / 4
 }
 
 /// So many tenths of the room that buffers have under a limit, bytes.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use super::swell::PATIENCE;
 use crate::env::Tick;
+use crate::store::allocator::SHORT_BYTES_MAX;
 
 /// Above the limit by this part of it is far too much: more than long values wait for, and a look or two below the tenth.
 const OVER_PART: u64 = 18;
@@ -15,10 +16,12 @@ const OVER_PART: u64 = 18;
 const WRITTEN_PART: u64 = 1024;
 /// And so many bytes under any limit.
 const WRITTEN_BYTES_MIN: u64 = 64 << 10;
+/// An allocation that grows is made anew, and takes about so many times what it has grown by (`allocator::fitting`).
+const MOVED_TIMES: usize = 8;
 const UNBOUNDED: i64 = i64::MAX;
 
 /// What may be written until the next look.
-pub(super) struct Ration {
+pub struct Ration {
     /// Bytes; the last write may go beyond. Workers only read it while it is [`UNBOUNDED`].
     left: AtomicI64,
     /// When a look last found less than far too much; a [`Tick`].
@@ -39,6 +42,11 @@ impl Ration {
         let is_on = is_over && now.since(Tick(self.at_ease.load(Relaxed))) < PATIENCE;
         let left = if is_on { (limit / WRITTEN_PART).max(WRITTEN_BYTES_MIN) as i64 } else { UNBOUNDED };
         self.left.swap(left, Relaxed) <= 0
+    }
+
+    /// A write has taken so many bytes more than it had told, as one does for which a packed collection has to move.
+    pub fn note_growth(&self, bytes: usize) {
+        self.take(SHORT_BYTES_MAX.min(MOVED_TIMES * bytes));
     }
 
     /// May so many bytes be written now? Then they count.
@@ -67,5 +75,8 @@ mod tests {
         assert_eq!(look(107, PATIENCE), (true, 1000), "it is something else");
         assert_eq!(look(105, 2 * PATIENCE), (false, 1000));
         assert_eq!(look(107, 2 * PATIENCE), (false, 100));
+        ration.renew(107 << 20, limit, Tick(1) + 2 * PATIENCE);
+        (0..25).for_each(|_| ration.note_growth(512));
+        assert!(!ration.take(1), "25 collections of 4 KiB have moved");
     }
 }

@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use super::Excess;
 use super::again::Again;
-use super::overhead::DATA_MIN;
+use super::overhead::{DATA_MIN, tolerance};
 use super::pages::LargePages;
 use super::shares::Shares;
 use super::shedding::Shedding;
+use super::vacancy::Vacancy;
 use crate::admin::process;
 use crate::env::Tick;
 use crate::net::hoard::Hoard;
@@ -57,6 +58,7 @@ pub(super) struct Watch {
     beside_long: u64,
     losses: VecDeque<u64>,
     shedding: Option<Shedding>,
+    vacancy: Vacancy,
     tidy: Again,
     pages: LargePages,
     weighed: Tick,
@@ -101,6 +103,7 @@ impl Watch {
             beside_long: 0,
             losses: VecDeque::new(),
             shedding: None,
+            vacancy: Vacancy::default(),
             tidy: Again::new(now),
             pages: LargePages::default(),
             weighed: Tick::default(),
@@ -148,9 +151,10 @@ impl Watch {
         node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
         let buffers = (self.held + node.limit.in_transit.load(Relaxed)).min(unexplained);
         // Moving short allocations does nothing about what is kept for long ones.
-        node.limit.overhead.note_waste((resident - buffers).saturating_sub(allocator::kept_bytes()), data);
+        let short = (resident - buffers).saturating_sub(allocator::kept_bytes());
+        node.limit.overhead.note_waste(short, data, node.clients.len());
         if self.shedding.is_none() && buffers <= data.max(DATA_MIN) / HELD_PART {
-            node.limit.overhead.learn(resident - buffers, data, &mut self.losses);
+            self.learn(node, resident - buffers, data);
         }
         let limit = node.live.maxmemory();
         self.pages.follow(data, allocator::long_bytes(), resident, limit);
@@ -165,6 +169,13 @@ impl Watch {
             node.executor().on_each(allocator::tidy);
         }
         node.limit.peak.fetch_max(node.used_memory(), Relaxed);
+    }
+
+    /// So many bytes are resident beside buffers. Room that data has left is no loss while that keeps to the limit.
+    fn learn(&mut self, node: &Node, resident: u64, data: u64) {
+        let (overhead, vacant) = (&node.limit.overhead, self.vacancy.look(resident, data));
+        let is_within = resident + overhead.reserved(data, self.limit) <= self.limit + tolerance(self.limit);
+        overhead.learn(resident - if is_within { vacant } else { 0 }, data, &mut self.losses);
     }
 
     /// What long allocations may take with what is kept free for them, bytes. Those of clients count: what makes way for

@@ -86,7 +86,7 @@ proptest! {
                 }
                 _ => {
                     if let Some(number) = segment.get(bucket).wide_number() {
-                        segment.change(bucket, number, |found| assert_eq!(found, &value));
+                        segment.change(number, |found| assert_eq!(found, &value));
                     }
                 }
             }

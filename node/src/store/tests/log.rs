@@ -234,3 +234,25 @@ fn what_ends_is_swept_in_pieces_that_go_on_where_they_stopped() {
     assert!(keyspace.set_deadline(keyspace.place(&key(1)), None));
     assert_eq!(keyspace.sweep(30, 64, &mut effects).removed, 0);
 }
+
+#[test]
+fn keys_that_end_one_at_a_time_are_found_without_a_walk_for_each() {
+    const KEYS: u32 = 10_000;
+    let looks_for_each = |deadline: fn(u32) -> Option<u64>, ttl_ms: u64| {
+        let mut keyspace = Keyspace::new(SEED);
+        (0..KEYS).for_each(|number| put(&mut keyspace, &key(number), 1, deadline(number)));
+        let (mut removed, mut looked) = (0, 0);
+        for now in 1..=KEYS {
+            put(&mut keyspace, &key(KEYS + now), 1, Some(u64::from(now) + ttl_ms));
+            let swept = keyspace.sweep(now.into(), 64, &mut Effects::new(true));
+            (removed, looked) = (removed + swept.removed, looked + swept.looked);
+        }
+        keyspace.check();
+        assert!(keyspace.next_deadline() >= Some(KEYS.into()), "all that is due has gone");
+        looked / removed
+    };
+    // Each sweep also looks at some twenty segments, of some 500 entries each.
+    let (alike, among_lasting) =
+        (looks_for_each(|number| Some(number.into()), KEYS.into()), looks_for_each(|_| None, 50));
+    assert!(alike < 80 && among_lasting < 40, "{alike}, {among_lasting}");
+}
