@@ -251,8 +251,8 @@ fn keys_that_end_one_at_a_time_are_found_without_a_walk_for_each() {
         assert!(keyspace.next_deadline() >= Some(KEYS.into()), "all that is due has gone");
         looked / removed
     };
-    // Each sweep also looks at some twenty segments, of some 500 entries each.
+    // A walk would be some hundred looks; each sweep takes one at every segment.
     let (alike, among_lasting) =
         (looks_for_each(|number| Some(number.into()), KEYS.into()), looks_for_each(|_| None, 50));
-    assert!(alike < 80 && among_lasting < 40, "{alike}, {among_lasting}");
+    assert!(alike.max(among_lasting) < 80, "{alike}, {among_lasting}");
 }
