@@ -120,7 +120,7 @@ struct Seen {
     heard: Option<Tick>,
     /// The newest map that it said it uses.
     epoch: Epoch,
-    /// When the leader began the dial that proved the process gone.
+    /// When the leader began the first dial that proved the process gone: each heartbeat of another node may cause one more.
     gone: Option<Tick>,
     left: Option<Why>,
     down_since: Option<Tick>,
@@ -194,7 +194,7 @@ impl Watch {
     pub fn gone(&mut self, node: NodeId, incarnation: Incarnation, began: Tick) {
         let seen = self.entry(node, incarnation);
         if seen.incarnation == incarnation && seen.heard.is_none_or(|heard| heard < began) {
-            seen.gone = Some(began);
+            seen.gone.get_or_insert(began);
         }
     }
 
@@ -302,7 +302,8 @@ impl Watch {
         let turn = decisions.iter().map(rank).min().unwrap_or_default();
         let lately = Tick(now.0.saturating_sub((3 * timing.heartbeat).as_nanos() as u64));
         let are_there = |node: &NodeId| {
-            let since = self.seen.get(node).and_then(|seen| seen.gone).unwrap_or(lately);
+            let since =
+                self.seen.get(node).and_then(|seen| seen.gone).map_or(lately, |gone| gone.max(lately));
             let heard = |other: &NodeId| self.seen.get(other).and_then(|seen| seen.heard);
             others.iter().all(|other| heard(other).is_some_and(|heard| heard >= since))
         };

@@ -196,6 +196,17 @@ fn who_rests_is_marked_down_when_it_is_known_who_else_is_there() {
 }
 
 #[test]
+fn another_proof_that_it_is_gone_does_not_put_that_off() {
+    let mut world = World::new();
+    world.watch.meet(TWO, RUN, 11, Tick(0));
+    world.watch.rests(TWO, RUN);
+    world.watch.gone(TWO, RUN, world.now);
+    world.beat(1);
+    world.watch.gone(TWO, RUN, world.now + Duration::from_millis(1));
+    assert_eq!(world.decide(), [down(Why::Rests)]);
+}
+
+#[test]
 fn who_was_met_a_moment_ago_may_have_been_stopping_if_others_were() {
     for was_stopped in [false, true] {
         for (met, known) in [(Duration::from_secs(1), false), (Duration::from_secs(20), true)] {
