@@ -39,6 +39,7 @@ mod promises;
 mod pubsub;
 mod reform;
 mod relay;
+mod resets;
 mod rolling;
 mod rounds;
 mod scripts;

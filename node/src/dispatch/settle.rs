@@ -3,6 +3,8 @@
 //! For: waiting until it is on every holder, and until the lease under which it was executed is known to hold.
 //! Not here: what waits (`replication::waits`), what runs elsewhere (`remote`).
 
+use tokio::time::timeout;
+
 use super::batch::Batch;
 use super::finish::LOOK_AGAIN;
 use super::parts::{Failure, Operation};
@@ -47,49 +49,58 @@ impl Batch {
         }
         let left = deadline.since(node.clock().now());
         let waits = std::mem::take(&mut self.waits);
-        if tokio::time::timeout(left, waits.all()).await == Ok(true) {
+        if timeout(left, waits.all()).await == Ok(true) {
             return;
         }
-        // A link broke or a copy is no longer asked for: what is missing now, partition by partition.
-        for at in 0..self.operations.len() {
-            self.settle_operation(node, at, &waits, deadline).await;
+        // A link broke or a copy is no longer asked for.
+        let is_strong = |at: &usize| self.commands[self.operations[*at].command].caller.is_strong;
+        let mut open: Vec<usize> = (0..self.operations.len()).filter(is_strong).collect();
+        while !open.is_empty() {
+            open = self.settle_anew(node, open, &waits, deadline).await;
         }
     }
 
-    /// `asked`: what the whole batch waited for when it was executed.
-    async fn settle_operation(&mut self, node: &Node, at: usize, asked: &Waits, deadline: Tick) {
-        loop {
-            let operation = &self.operations[at];
-            if !self.commands[operation.command].caller.is_strong {
-                return;
-            }
-            let mut waits = Waits::default();
+    /// Waits for what the partitions of these operations are missing now, and not for later writes: a busy one always
+    /// misses some. Gives those that need another look. `asked`: what the whole batch waited for when it was executed.
+    async fn settle_anew(
+        &mut self,
+        node: &Node,
+        open: Vec<usize>,
+        asked: &Waits,
+        deadline: Tick,
+    ) -> Vec<usize> {
+        let left = || deadline.since(node.clock().now());
+        let (mut looks, is_last) = (Vec::new(), left().is_zero());
+        for at in open {
+            let (operation, mut waits) = (&self.operations[at], Waits::default());
             let settlement = match &node.store().lock_in_turn(operation.partition).await.role {
                 Role::Primary(primary) if primary.era == operation.position.era => {
                     Some(primary.settlement(&mut waits))
                 }
                 Role::Primary(_) | Role::Replica { .. } | Role::Target { .. } | Role::Absent => None,
             };
-            let left = deadline.since(node.clock().now());
-            let Some(settlement) = settlement else {
-                // Handed over, most likely: what all copies have that had to then, whoever is primary now has too.
-                if tokio::time::timeout(left, asked.acknowledged()).await != Ok(true) {
-                    self.fail_operation(at);
-                }
-                return;
-            };
-            if settlement == Settlement::Done {
-                return;
-            }
-            if left.is_zero() {
-                return self.fail_operation(at);
-            }
-            if settlement == Settlement::Acknowledgements {
-                let _ = tokio::time::timeout(left, waits.all()).await;
-            } else {
-                node.changed_within(LOOK_AGAIN.min(left)).await;
-            }
+            looks.push((at, settlement, waits));
         }
+        let (mut open, mut needs_agreement) = (Vec::new(), false);
+        for (at, settlement, waits) in looks {
+            let is_settled = match settlement {
+                Some(Settlement::Done) => true,
+                Some(Settlement::Acknowledgements) => timeout(left(), waits.all()).await == Ok(true),
+                Some(Settlement::Agreement) => false,
+                // Handed over, most likely: what all copies have that had to then, whoever is primary now has too.
+                None => timeout(left(), asked.acknowledged()).await == Ok(true),
+            };
+            match settlement {
+                _ if is_settled => {}
+                Some(_) if !is_last => open.push(at),
+                _ => self.fail_operation(at),
+            }
+            needs_agreement |= settlement == Some(Settlement::Agreement);
+        }
+        if needs_agreement {
+            node.changed_within(LOOK_AGAIN.min(left())).await;
+        }
+        open
     }
 
     /// To be called without a pause after operations were executed: was the lease still valid then?
