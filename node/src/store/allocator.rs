@@ -80,7 +80,8 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: as the caller says.
         let wanted = unsafe { Layout::from_size_align_unchecked(bytes, layout.align()) };
         let is_held = is_long(layout) && space::holds(place);
-        if !is_held && !is_long(wanted) {
+        // mimalloc would keep all of what shrinks by less than half, and nobody would count that.
+        if !is_held && !is_long(wanted) && fitting(bytes) >= fitting(layout.size()) {
             // SAFETY: as the caller says; what is not from the space is from there.
             return pager::note(unsafe { MiMalloc.realloc(place, layout, bytes) }, bytes);
         }

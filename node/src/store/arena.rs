@@ -262,6 +262,7 @@ impl Arena {
     /// Moves chunks that are scattered.
     pub(super) fn gather(&mut self, mover: &mut Mover) {
         mover.slice(&mut self.first);
+        mover.slice(&mut self.more);
         self.more.iter_mut().for_each(|chunk| mover.slice(chunk));
     }
 

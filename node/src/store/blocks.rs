@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::block::{Block, BlockRef};
-use super::gather::{Mover, Pieces};
+use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::packed::{Packed, item_bytes};
 
@@ -274,15 +274,14 @@ impl Blocks {
     }
 }
 
-impl Pieces for Blocks {
-    fn pieces(&self) -> usize {
-        self.row.len()
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
-        if let Some(block) = self.row.get_mut(piece).and_then(|block| mover.shared(block)) {
-            block.packed.gather(mover);
-        }
+impl Scattered for Blocks {
+    fn gather(&mut self, mover: &mut Mover) {
+        mover.queue(&mut self.row);
+        mover.each(&mut self.row, |block, mover| {
+            if let Some(block) = mover.shared(block) {
+                block.packed.gather(mover);
+            }
+        });
     }
 }
 

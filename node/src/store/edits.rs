@@ -26,7 +26,7 @@ impl Edit {
         match self.kind {
             Kind::Hash => see(&Change::Hash(match self.what % 6 {
                 0 => HashChange::Delete { field: item },
-                1 => HashChange::Deadline { field: item, deadline_ms: Some(u64::MAX / 2 + self.number) },
+                1 => HashChange::Deadline { field: item, deadline_ms: Some((1 << 45) + self.number) },
                 2 => HashChange::Deadline { field: item, deadline_ms: None },
                 _ => HashChange::Set { field: item, value: (&value).into() },
             })),

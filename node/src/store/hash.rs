@@ -9,8 +9,9 @@
 
 use super::collection::{Collection, Scan};
 use super::equal::are_equal;
-use super::gather::{Mover, Pieces};
+use super::gather::{Mover, Scattered};
 use super::item::Item;
+use super::member::Member;
 use super::members::Members;
 use super::packed::{Packed, PackedRef, fits_flat};
 use super::text::Account;
@@ -230,19 +231,19 @@ impl<'a> HashRef<'a> {
     /// The earliest deadline of a field, Unix ms.
     #[must_use]
     pub fn next_deadline(self) -> Option<u64> {
-        self.deadlines?.ends().map(|(first, _)| first)
+        self.deadlines?.first()
     }
 
     /// Whether all fields have a deadline before `now_ms`.
     #[must_use]
     pub fn is_over(self, now_ms: u64) -> bool {
         let Some(deadlines) = self.deadlines else { return false };
-        deadlines.len() == self.total() && deadlines.ends().is_some_and(|(_, last)| last < now_ms)
+        deadlines.len() == self.total() && deadlines.count_due(now_ms) == self.total()
     }
 
     /// At most `count` of the fields whose deadline lies before `now_ms`, the earliest first.
     #[must_use]
-    pub fn due(self, now_ms: u64, count: usize) -> Vec<std::sync::Arc<[u8]>> {
+    pub fn due(self, now_ms: u64, count: usize) -> Vec<Member> {
         self.deadlines.map_or_else(Vec::new, |deadlines| deadlines.due(now_ms, count))
     }
 
@@ -387,7 +388,7 @@ impl Collection for Hash {
     }
 
     fn shared(found: HashRef<'_>) -> Option<Self> {
-        // Deadlines of fields are copied.
+        // Each field that expires meanwhile would have blocks copied, with which no sweep reckons.
         found.deadlines().is_none().then(|| found.to_hash())
     }
 }
@@ -463,12 +464,17 @@ impl Hash {
             Some(index) if fits => items.replace(2 * index + 1, &value),
             None if fits => items.insert(items.len(), [field, &value]),
             _ => {
-                let mut table = Box::<Table>::default();
-                self.view().all_items().for_each(|(field, value)| table.set(field, value));
-                table.set(field, value);
-                self.form = Form::Table(table);
+                self.unpack();
+                self.set(field, value);
             }
         }
+    }
+
+    /// Becomes a table, in the same order.
+    fn unpack(&mut self) {
+        let mut table = Box::<Table>::default();
+        self.view().all_items().for_each(|(field, value)| table.set(field, value));
+        self.form = Form::Table(table);
     }
 
     fn delete(&mut self, field: &[u8]) {
@@ -503,24 +509,14 @@ impl Hash {
     }
 }
 
-impl Pieces for Hash {
-    fn pieces(&self) -> usize {
-        if let Form::Table(table) = &self.form { table.fields.pieces() } else { 1 }
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
-        if let Some(deadlines) = self.deadlines.as_mut().filter(|_| piece == 0) {
-            mover.boxed(deadlines);
-            deadlines.gather(mover);
+impl Scattered for Hash {
+    fn gather(&mut self, mover: &mut Mover) {
+        if let Some(deadlines) = &mut self.deadlines {
+            mover.boxed(deadlines).gather(mover);
         }
         match &mut self.form {
             Form::Packed(packed) | Form::Flat(packed) => packed.gather(mover),
-            Form::Table(table) => {
-                if piece == 0 {
-                    mover.boxed(table);
-                }
-                table.fields.gather(piece, mover);
-            }
+            Form::Table(table) => mover.boxed(table).fields.gather(mover),
         }
     }
 }

@@ -6,7 +6,7 @@
 use super::block::BlockRef;
 use super::blocks::{BLOCK_BYTES, Blocks};
 use super::collection::Collection;
-use super::gather::{Mover, Pieces};
+use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::packed::{Packed, PackedRef, item_bytes};
 use super::value::ValueRef;
@@ -299,20 +299,11 @@ impl List {
     }
 }
 
-impl Pieces for List {
-    fn pieces(&self) -> usize {
-        if let Form::Blocks(blocks) = &self.0 { blocks.pieces() } else { 1 }
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
+impl Scattered for List {
+    fn gather(&mut self, mover: &mut Mover) {
         match &mut self.0 {
             Form::Packed(packed) => packed.gather(mover),
-            Form::Blocks(blocks) => {
-                if piece == 0 {
-                    mover.boxed(blocks);
-                }
-                blocks.gather(piece, mover);
-            }
+            Form::Blocks(blocks) => mover.boxed(blocks).gather(mover),
         }
     }
 }

@@ -19,7 +19,7 @@ use ahash::RandomState;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
-use super::gather::{Mover, Pieces, Scattered};
+use super::gather::{Mover, Scattered};
 use crate::executor::pause_in_freeing;
 
 /// Items of a block. With more, blocks would stand in larger pages of the allocator, which seldom become free as a whole.
@@ -324,22 +324,21 @@ impl<T: Named + Clone> Members<T> {
     }
 }
 
-/// Blocks, and tables behind them.
-impl<T: Scattered + Named + Clone> Pieces for Members<T> {
-    fn pieces(&self) -> usize {
-        self.blocks.len() + self.places.tables.len()
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
-        let table = piece.checked_sub(self.blocks.len());
-        if let Some(block) = self.blocks.get_mut(piece).and_then(|block| mover.shared(block)) {
-            mover.row(block);
-            block.iter_mut().for_each(|item| item.gather(mover));
-        } else if let Some(table) = table.and_then(|table| self.places.tables.get_mut(table))
-            && let Some(table) = mover.shared(table)
-        {
-            mover.table(table);
-        }
+impl<T: Scattered> Scattered for Members<T> {
+    fn gather(&mut self, mover: &mut Mover) {
+        mover.small_row(&mut self.blocks);
+        mover.each(&mut self.blocks, |block, mover| {
+            if let Some(block) = mover.shared(block) {
+                mover.row(block);
+                mover.each(block, T::gather);
+            }
+        });
+        mover.small_row(&mut self.places.tables);
+        mover.each(&mut self.places.tables, |table, mover| {
+            if let Some(table) = mover.shared(table) {
+                mover.table(table);
+            }
+        });
     }
 }
 

@@ -31,6 +31,7 @@ pub mod collection;
 pub mod packed;
 pub mod members;
 pub mod member;
+mod ordered;
 pub mod text;
 pub mod item;
 pub mod hash;
@@ -66,7 +67,6 @@ pub mod garbage;
 pub mod notice;
 pub mod janitor;
 pub mod check;
-mod tree;
 
 #[cfg(test)]
 pub(crate) mod edits;

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use super::gather::{Mover, Pieces};
+use super::gather::{Mover, Scattered};
 use super::near;
 use super::score::Score;
 
@@ -144,6 +144,11 @@ impl Ranks {
         self.find(is_before).map_or(0, |spot| self.rank(spot))
     }
 
+    /// The score of the first item.
+    pub(super) fn lowest(&self) -> Option<Score> {
+        self.chunks.first().map(|chunk| chunk.blocks[0].items[0].score)
+    }
+
     /// The item with this rank.
     #[must_use]
     pub fn get(&self, rank: usize) -> Option<u32> {
@@ -269,16 +274,15 @@ impl Ranks {
     }
 }
 
-impl Pieces for Ranks {
-    fn pieces(&self) -> usize {
-        self.chunks.len()
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
-        if let Some(chunk) = self.chunks.get_mut(piece).and_then(|chunk| mover.shared(chunk)) {
-            mover.row(&mut chunk.blocks);
-            chunk.blocks.iter_mut().for_each(|block| mover.row(&mut block.items));
-        }
+impl Scattered for Ranks {
+    fn gather(&mut self, mover: &mut Mover) {
+        mover.row(&mut self.chunks);
+        mover.each(&mut self.chunks, |chunk, mover| {
+            if let Some(chunk) = mover.shared(chunk) {
+                mover.row(&mut chunk.blocks);
+                mover.each(&mut chunk.blocks, |block, mover| mover.row(&mut block.items));
+            }
+        });
     }
 }
 

@@ -15,7 +15,7 @@ use super::agenda::NEVER;
 use super::arena::Arena;
 use super::entry::{self, Draft, EntryRef, Outline, Taken};
 use super::evict::Heat;
-use super::gather::{Cursor, Mover};
+use super::gather::Mover;
 use super::index::{Index, REFERENCES_MAX, Reference};
 use super::keyspace::{Seen, seconds};
 use super::moves::Moves;
@@ -532,13 +532,11 @@ impl Segment {
         }
     }
 
-    /// Moves scattered allocations from the cursor on; true if it has come to the end.
-    pub(super) fn gather(&mut self, cursor: &mut Cursor, mover: &mut Mover) -> bool {
-        if (cursor.value, cursor.piece) == (0, 0) {
-            self.index.gather(mover);
-            self.arena.gather(mover);
-        }
-        self.wide.gather(cursor, mover)
+    /// Moves allocations that are scattered.
+    pub(super) fn gather(&mut self, mover: &mut Mover) {
+        self.index.gather(mover);
+        self.arena.gather(mover);
+        self.wide.gather(mover);
     }
 
     /// Derives every relation again.

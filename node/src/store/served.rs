@@ -12,10 +12,9 @@
 //! A service is needed while its client's node may ask for it. Each copy forgets it when it knows of a later one of that
 //! booth, in whatever partition ([`Served::forget_over`]), or by age ([`Served::forget_old`]).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use super::gather::Mover;
+use super::ordered::Ordered;
 use super::position::{HashPosition, HashRange};
-use super::tree;
 
 /// Services that are kept, per partition: only one in which so many clients wait ever keeps so many.
 pub const SERVICES_MAX: usize = 16_384;
@@ -56,11 +55,11 @@ type Key = (u64, u64, HashPosition);
 #[derive(Clone, Debug, Default)]
 pub struct Served {
     /// By node, booth and place: the command, and its age.
-    last: BTreeMap<Key, (u64, u64)>,
+    last: Ordered<Key, (u64, u64)>,
     /// By place, node and booth.
-    places: BTreeSet<(HashPosition, u64, u64)>,
+    places: Ordered<(HashPosition, u64, u64), ()>,
     /// By age, the oldest first.
-    ages: BTreeMap<u64, Key>,
+    ages: Ordered<u64, Key>,
     newest: u64,
     /// What was the newest when old ones were forgotten last.
     newest_then: u64,
@@ -79,15 +78,20 @@ impl Served {
         self.ages.is_empty()
     }
 
-    /// An estimate of all memory held, bytes; O(1).
+    /// All memory held, bytes; O(1).
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         if self.is_empty() {
             return 0;
         }
-        tree::bytes::<Key, (u64, u64)>(self.len())
-            + tree::bytes::<Key, ()>(self.len())
-            + tree::bytes::<u64, Key>(self.len())
+        self.last.heap_bytes() + self.places.heap_bytes() + self.ages.heap_bytes()
+    }
+
+    /// Moves allocations that are scattered.
+    pub(super) fn gather(&mut self, mover: &mut Mover) {
+        self.last.gather(mover);
+        self.places.gather(mover);
+        self.ages.gather(mover);
     }
 
     /// Forgets what was known already when this was called last, of nodes that cannot ask for it any more.
@@ -100,24 +104,24 @@ impl Served {
 
     /// The commands that are known.
     pub fn tokens(&self) -> impl Iterator<Item = Token> {
-        self.last.iter().map(|(&(node, booth, _), &(number, _))| Token { node, booth, number })
+        self.last.iter().map(|&((node, booth, _), (number, _))| Token { node, booth, number })
     }
 
     /// Forgets the commands that are over.
     pub fn forget_over(&mut self, is_over: impl Fn(Token) -> bool) {
         let gone: Vec<Key> = self
             .last
-            .keys()
+            .iter()
             .zip(self.tokens())
             .filter(|(_, token)| is_over(*token))
-            .map(|(key, _)| *key)
+            .map(|((key, _), _)| *key)
             .collect();
         gone.into_iter().for_each(|key| self.remove(key));
     }
 
     /// Forgets the older half.
     pub fn forget_half(&mut self) {
-        let gone: Vec<_> = self.ages.values().take(self.ages.len().div_ceil(2)).copied().collect();
+        let gone: Vec<_> = self.ages.iter().take(self.ages.len().div_ceil(2)).map(|(_, key)| *key).collect();
         gone.into_iter().for_each(|key| self.remove(key));
     }
 
@@ -143,10 +147,10 @@ impl Served {
         if let Some((_, age)) = self.last.insert(key, (token.number, self.newest)) {
             self.ages.remove(&age);
         }
-        self.places.insert((place, token.node, token.booth));
+        self.places.insert((place, token.node, token.booth), ());
         self.ages.insert(self.newest, key);
         while self.ages.len() > SERVICES_MAX {
-            let Some((_, &oldest)) = self.ages.first_key_value() else { break };
+            let Some(&(_, oldest)) = self.ages.first() else { break };
             self.remove(oldest);
         }
     }
@@ -163,7 +167,7 @@ impl Served {
     #[must_use]
     pub fn within(&self, range: HashRange) -> Vec<Service> {
         let places = self.places.range((range.from, 0, 0)..(range.until, 0, 0));
-        let mut found: Vec<(u64, Service)> = places.filter_map(|&place| self.service(place)).collect();
+        let mut found: Vec<(u64, Service)> = places.filter_map(|&(place, ())| self.service(place)).collect();
         found.sort_unstable_by_key(|(age, _)| *age);
         found.into_iter().map(|(_, service)| service).collect()
     }
@@ -196,7 +200,7 @@ impl Served {
 
     fn forget(&mut self, range: HashRange) {
         let from = (range.from, 0, 0);
-        while let Some(&(place, node, booth)) = self.places.range(from..(range.until, 0, 0)).next() {
+        while let Some(&((place, node, booth), ())) = self.places.range(from..(range.until, 0, 0)).next() {
             self.remove((node, booth, place));
         }
     }

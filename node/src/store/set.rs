@@ -8,7 +8,7 @@
 //! have it in the same form. Copies draw members by that order (`picks`): order and forms are part of the peer protocol.
 
 use super::collection::{Collection, Scan};
-use super::gather::{Mover, Pieces};
+use super::gather::{Mover, Scattered};
 use super::int_set::{IntSet, IntSetRef};
 use super::integer;
 use super::item::{Item, OwnedItem};
@@ -453,21 +453,12 @@ fn fits_packed(members: usize, member: &[u8]) -> bool {
     members < PACKED_MEMBERS_MAX && member.len() <= PACKED_MEMBER_BYTES_MAX
 }
 
-impl Pieces for Set {
-    fn pieces(&self) -> usize {
-        if let Form::Table(table) = &self.0 { table.members.pieces() } else { 1 }
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
+impl Scattered for Set {
+    fn gather(&mut self, mover: &mut Mover) {
         match &mut self.0 {
             Form::Integers(integers) => integers.gather(mover),
             Form::Packed(packed) | Form::Flat(packed) => packed.gather(mover),
-            Form::Table(table) => {
-                if piece == 0 {
-                    mover.boxed(table);
-                }
-                table.members.gather(piece, mover);
-            }
+            Form::Table(table) => mover.boxed(table).members.gather(mover),
         }
     }
 }

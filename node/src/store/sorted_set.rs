@@ -8,7 +8,7 @@
 
 use super::collection::{Collection, Scan};
 use super::equal::are_equal;
-use super::gather::{Mover, Pieces};
+use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::member::Member;
 use super::members::Members;
@@ -214,6 +214,14 @@ impl<'a> SortedSetRef<'a> {
                 packed_upwards(packed, 0).find(|(found, _)| are_equal(found, member)).map(|(_, score)| score)
             }
             FormRef::Table(table) => table.find(member).map(|(_, score)| score),
+        }
+    }
+
+    /// The score of the first member.
+    pub(super) fn lowest(self) -> Option<Score> {
+        match self.0 {
+            FormRef::Packed(packed) => packed.get(1).map(score_of),
+            FormRef::Table(table) => table.ranks.lowest(),
         }
     }
 
@@ -459,7 +467,7 @@ impl SortedSet {
     }
 
     /// Becomes a table, in the same order.
-    fn unpack(&mut self) {
+    pub(super) fn unpack(&mut self) {
         let mut table = Box::<Table>::default();
         self.view().iter().for_each(|(member, score)| table.put(member.into(), score));
         self.0 = Form::Table(table);
@@ -486,22 +494,13 @@ impl SortedSet {
     }
 }
 
-impl Pieces for SortedSet {
-    fn pieces(&self) -> usize {
-        if let Form::Table(table) = &self.0 { table.members.pieces() + table.ranks.pieces() } else { 1 }
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
+impl Scattered for SortedSet {
+    fn gather(&mut self, mover: &mut Mover) {
         match &mut self.0 {
             Form::Packed(packed) => packed.gather(mover),
             Form::Table(table) => {
-                if piece == 0 {
-                    mover.boxed(table);
-                }
-                match piece.checked_sub(table.members.pieces()) {
-                    Some(piece) => table.ranks.gather(piece, mover),
-                    None => table.members.gather(piece, mover),
-                }
+                mover.boxed(table).members.gather(mover);
+                table.ranks.gather(mover);
             }
         }
     }

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use super::agenda::NEVER;
 use super::dues::Dues;
 use super::entry::{Draft, EntryRef, Taken};
-use super::gather::{Cursor, Mover};
+use super::gather::Mover;
 use super::keyspace::{Place, Seen};
 use super::near;
 use super::position::{HashPosition, HashRange};
@@ -434,16 +434,12 @@ impl Table {
         self.segment_index(position).map_or(0, |index| self.on(index, |segment| segment.compact_dead(part)))
     }
 
-    /// Moves scattered allocations from the cursor on, until the mover is tired; true if it has come to the end.
-    pub(super) fn gather(&mut self, cursor: &mut Cursor, mover: &mut Mover) -> bool {
-        while let Some((HashRange { until, .. }, _)) = self.segment(cursor.at)
-            && let Some(index) = self.segment_index(cursor.at)
-        {
-            if mover.is_tired() || !self.segments[index].gather(cursor, mover) {
-                return false;
-            }
-            *cursor = Cursor { at: until, ..Cursor::START };
-        }
-        true
+    /// Moves allocations that are scattered.
+    pub(super) fn gather(&mut self, mover: &mut Mover) {
+        mover.each(&mut self.segments, Segment::gather);
+        mover.row(&mut self.segments);
+        mover.small_row(&mut self.directory);
+        mover.row(&mut self.free);
+        self.dues.gather(mover);
     }
 }

@@ -3,7 +3,7 @@
 //! For: values of a segment that have allocations of their own, found by a small number that their entry holds.
 //! Not here: the entries (`entry`).
 
-use super::gather::{Cursor, Mover, Pieces};
+use super::gather::{Mover, Scattered};
 use super::near;
 use super::value::{StringValue, Value};
 
@@ -174,28 +174,17 @@ impl WideValues {
         Some(wide)
     }
 
-    /// Moves scattered allocations from the cursor on; true if it has come to the end.
-    pub(super) fn gather(&mut self, cursor: &mut Cursor, mover: &mut Mover) -> bool {
-        while let Some(room) = self.rooms.get_mut(cursor.value) {
-            if let Room::Held(wide) = room {
-                let value = wide.value_mut();
-                while cursor.piece < value.pieces() {
-                    value.gather(cursor.piece, mover);
-                    cursor.piece += 1;
-                    // Never at the start, where the segment's own allocations would be counted again.
-                    if mover.is_tired() {
-                        return false;
-                    }
-                }
-                if let Wide::Far(far) = wide {
-                    mover.boxed(far);
-                    mover.slice(&mut far.key);
-                }
+    /// Moves allocations that are scattered.
+    pub(super) fn gather(&mut self, mover: &mut Mover) {
+        mover.each(&mut self.rooms, |room, mover| match room {
+            Room::Free(_) => {}
+            Room::Held(Wide::Value(value)) => value.gather(mover),
+            Room::Held(Wide::Far(far)) => {
+                mover.boxed(far).value.gather(mover);
+                mover.slice(&mut far.key);
             }
-            (cursor.value, cursor.piece) = (cursor.value + 1, 0);
-        }
+        });
         mover.row(&mut self.rooms);
-        true
     }
 
     /// Allocations, bytes.

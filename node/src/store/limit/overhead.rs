@@ -30,6 +30,8 @@ const WASTE_MIN_OF_LITTLE: u64 = 256;
 const CONNECTION_BYTES: u64 = 8 << 10;
 /// The most that an allocator is taken to lose, in 1/1024 of the data.
 const LOSS_MAX: u64 = 512;
+/// With so much of it pages have gaps enough to be left (`store::gather`).
+const LOSS_THIN: u64 = 128;
 /// By so much of that at most it rises between two looks. What is not counted and stays for half a second pushes data out
 /// while too much is resident.
 const LOSS_STEP: u64 = 8;
@@ -77,6 +79,12 @@ impl Overhead {
     /// What the allocator has lost on so much data at the last look, and does not count yet, bytes.
     pub(super) fn unlearned(&self, data: u64) -> u64 {
         data.max(DATA_MIN) * self.waste().saturating_sub(self.loss.load(Relaxed)) / 1024
+    }
+
+    /// The most that is taken to be resident with so much data while its gaps are being closed and writes wait for that,
+    /// bytes. Keys that went for more would only leave more gaps, for which more would go.
+    pub(super) fn thinned_out(&self, data: u64) -> u64 {
+        data + self.beside(data).max(self.base() + data.max(DATA_MIN) * LOSS_THIN / 1024)
     }
 
     /// What counts as used and is kept free for buffers, bytes.

@@ -1,10 +1,11 @@
 //! Short writes are slowed down while far too much is resident.
 //!
 //! For: workers that leave gaps faster than one thread closes them (`gather`), as when entries of another size replace all
-//! others. A few writes notice nothing, and none is stopped: it may be something else that takes the memory.
+//! others. A few writes alone notice nothing, and none is stopped for long: it may be something else that takes the memory.
 //! Not here: long values, which wait (`swell`), when resident memory is looked at (`watch`).
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::time::Duration;
 
 use super::swell::PATIENCE;
 use crate::env::Tick;
@@ -12,36 +13,61 @@ use crate::store::allocator::SHORT_BYTES_MAX;
 
 /// Above the limit by this part of it is far too much: more than long values wait for, and a look or two below the tenth.
 const OVER_PART: u64 = 18;
-/// The part of the limit that may be written between two looks then: a tenth of it in a second.
-const WRITTEN_PART: u64 = 1024;
-/// And so many bytes under any limit.
+/// By this part of the limit more may be resident.
+const CEILING_PART: u64 = 10;
+/// This part of what is left below that may be written between two looks: a round of `gather` takes seconds in a large node.
+const WRITTEN_PART: u64 = 64;
+/// And this part of the limit at least, or so many bytes.
+const LEAST_PART: u64 = 4096;
 const WRITTEN_BYTES_MIN: u64 = 64 << 10;
 /// An allocation that grows is made anew, and takes about so many times what it has grown by (`allocator::fitting`).
 const MOVED_TIMES: usize = 8;
+/// Patience lasts so much longer while gaps are being closed and the ceiling is kept: well below the time of a request.
+const PATIENCE_TIMES: u32 = 3;
 const UNBOUNDED: i64 = i64::MAX;
 
 /// What may be written until the next look.
 pub struct Ration {
     /// Bytes; the last write may go beyond. Workers only read it while it is [`UNBOUNDED`].
     left: AtomicI64,
-    /// When a look last found less than far too much; a [`Tick`].
-    at_ease: AtomicU64,
+}
+
+/// How much patience is spent since far too much has been resident.
+#[derive(Default)]
+pub(super) struct Strain {
+    spent: Duration,
+    looked: Tick,
+}
+
+impl Strain {
+    /// So many bytes are resident, or reserved for buffers: how many may be written until the next look, if not any number.
+    pub fn look(&mut self, resident: u64, limit: u64, now: Tick, is_gathering: bool) -> Option<u64> {
+        let (over, passed) =
+            (resident.saturating_sub(limit), now.since(std::mem::replace(&mut self.looked, now)));
+        if limit == 0 || over <= limit / OVER_PART {
+            self.spent = Duration::ZERO;
+            return None;
+        }
+        let left = (limit / CEILING_PART).saturating_sub(over);
+        self.spent += if is_gathering && left > 0 { passed / PATIENCE_TIMES } else { passed };
+        (self.spent < PATIENCE)
+            .then_some((left / WRITTEN_PART).max(limit / LEAST_PART).max(WRITTEN_BYTES_MIN))
+    }
 }
 
 impl Ration {
     pub(super) fn new() -> Self {
-        Self { left: AtomicI64::new(UNBOUNDED), at_ease: AtomicU64::new(0) }
+        Self { left: AtomicI64::new(UNBOUNDED) }
     }
 
-    /// So many bytes are resident, or reserved for buffers. True if writes may be waiting for this.
-    pub(super) fn renew(&self, resident: u64, limit: u64, now: Tick) -> bool {
-        let is_over = limit > 0 && resident.saturating_sub(limit) > limit / OVER_PART;
-        if !is_over {
-            self.at_ease.store(now.0, Relaxed);
-        }
-        let is_on = is_over && now.since(Tick(self.at_ease.load(Relaxed))) < PATIENCE;
-        let left = if is_on { (limit / WRITTEN_PART).max(WRITTEN_BYTES_MIN) as i64 } else { UNBOUNDED };
-        self.left.swap(left, Relaxed) <= 0
+    /// With what [`Strain::look`] has found. True if writes may be waiting for this.
+    pub(super) fn renew(&self, bytes: Option<u64>) -> bool {
+        self.left.swap(bytes.map_or(UNBOUNDED, |bytes| bytes as i64), Relaxed) <= 0
+    }
+
+    /// Are writes slowed down?
+    pub fn is_on(&self) -> bool {
+        self.left.load(Relaxed) != UNBOUNDED
     }
 
     /// A write has taken so many bytes more than it had told, as one does for which a packed collection has to move.
@@ -58,24 +84,37 @@ impl Ration {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
-    fn a_little_is_written_between_two_looks_while_far_too_much_is_resident_but_not_for_long() {
-        let (ration, limit) = (Ration::new(), 100 << 20);
-        let look = |mib: u64, after| {
-            let wakes = ration.renew(mib << 20, limit, Tick(1) + after);
-            (wakes, (0..1000).filter(|_| ration.take(1 << 10)).count())
+    fn less_is_written_the_more_is_resident_and_for_longer_while_gaps_are_being_closed() {
+        let (mut strain, mut now) = (Strain::default(), Tick(1));
+        let mut look = |mib: u64, is_gathering| {
+            now = now + PATIENCE * 3 / 4;
+            strain.look(mib << 20, 1000 << 20, now, is_gathering).map(|bytes| bytes >> 10)
         };
-        assert_eq!(look(105, Duration::ZERO), (false, 1000));
-        assert_eq!(look(107, PATIENCE / 4), (false, 100));
-        assert_eq!(look(107, PATIENCE / 2), (true, 100));
-        assert_eq!(look(107, PATIENCE), (true, 1000), "it is something else");
-        assert_eq!(look(105, 2 * PATIENCE), (false, 1000));
-        assert_eq!(look(107, 2 * PATIENCE), (false, 100));
-        ration.renew(107 << 20, limit, Tick(1) + 2 * PATIENCE);
+        assert_eq!(
+            [1050, 1060, 1080, 1099, 1099].map(|mib| look(mib, true)),
+            [None, Some(640), Some(320), Some(250), None]
+        );
+        assert_eq!(
+            [1050, 1060, 1060].map(|mib| look(mib, false)),
+            [None, Some(640), None],
+            "it is something else"
+        );
+        assert_eq!(
+            [1050, 1300, 1300].map(|mib| look(mib, true)),
+            [None, Some(250), None],
+            "the limit was lowered"
+        );
+    }
+
+    #[test]
+    fn what_is_written_or_moved_uses_it_up() {
+        let ration = Ration::new();
+        let written = |bytes| (ration.renew(bytes), (0..1000).filter(|_| ration.take(1 << 10)).count());
+        assert_eq!([Some(100 << 10), None].map(written), [(false, 100), (true, 1000)]);
+        ration.renew(Some(100 << 10));
         (0..25).for_each(|_| ration.note_growth(512));
         assert!(!ration.take(1), "25 collections of 4 KiB have moved");
     }

@@ -16,6 +16,7 @@ use super::Excess;
 use super::again::Again;
 use super::overhead::{DATA_MIN, tolerance};
 use super::pages::LargePages;
+use super::ration::Strain;
 use super::shares::Shares;
 use super::shedding::Shedding;
 use super::vacancy::Vacancy;
@@ -59,6 +60,7 @@ pub(super) struct Watch {
     losses: VecDeque<u64>,
     shedding: Option<Shedding>,
     vacancy: Vacancy,
+    strain: Strain,
     tidy: Again,
     pages: LargePages,
     weighed: Tick,
@@ -104,6 +106,7 @@ impl Watch {
             losses: VecDeque::new(),
             shedding: None,
             vacancy: Vacancy::default(),
+            strain: Strain::default(),
             tidy: Again::new(now),
             pages: LargePages::default(),
             weighed: Tick::default(),
@@ -125,7 +128,8 @@ impl Watch {
         let taken = resident.saturating_sub(self.held) + node.limit.overhead.reserved(data, limit);
         node.limit.brim.note(node, resident, now);
         node.limit.swell.note(taken, limit, now);
-        if node.limit.ration.renew(taken, limit, now) {
+        if node.limit.ration.renew(self.strain.look(taken, limit, now, node.limit.is_gathering.load(Relaxed)))
+        {
             node.notify_changed();
         }
         let near = limit / NEAR_PART;
@@ -175,7 +179,12 @@ impl Watch {
     fn learn(&mut self, node: &Node, resident: u64, data: u64) {
         let (overhead, vacant) = (&node.limit.overhead, self.vacancy.look(resident, data));
         let is_within = resident + overhead.reserved(data, self.limit) <= self.limit + tolerance(self.limit);
-        overhead.learn(resident - if is_within { vacant } else { 0 }, data, &mut self.losses);
+        let most = if node.limit.is_gathering.load(Relaxed) && node.limit.ration.is_on() && node.may_evict() {
+            overhead.thinned_out(data)
+        } else {
+            u64::MAX
+        };
+        overhead.learn(most.min(resident - if is_within { vacant } else { 0 }), data, &mut self.losses);
     }
 
     /// What long allocations may take with what is kept free for them, bytes. Those of clients count: what makes way for

@@ -21,6 +21,7 @@ use super::fields::{
     Entry, Fields, number_bytes, put_number, put_string, string_bytes, take_number, take_string,
 };
 use super::id::StreamId;
+use crate::store::allocator::fitting;
 use crate::store::gather::Mover;
 use crate::store::integer;
 use crate::store::item::Item;
@@ -31,7 +32,7 @@ pub const BLOCK_ENTRIES_MAX: u16 = 100;
 const BLOCK_BYTES_MAX: usize = 4096;
 
 /// Entries whose ids follow each other. It is never empty.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Block {
     bytes: Content,
     /// The id of the entry that came last, whether it is still there or not.
@@ -83,7 +84,10 @@ impl Block {
         let bytes =
             head.into_iter().map(number_bytes).sum::<usize>() + strings().map(string_bytes).sum::<usize>();
         let out = self.bytes.to_mut();
-        out.reserve(number_bytes(bytes as u64) + bytes);
+        let needed = out.len() + number_bytes(bytes as u64) + bytes;
+        if needed > out.capacity() {
+            out.reserve_exact(fitting(needed + out.len() / 4) - out.len());
+        }
         put_number(out, bytes as u64);
         head.into_iter().for_each(|number| put_number(out, number));
         strings().for_each(|string| put_string(out, string));
@@ -109,9 +113,15 @@ impl Block {
 
     /// Moves its allocation, if that is scattered.
     pub(super) fn gather(&mut self, mover: &mut Mover) {
-        if let Content::Own(bytes) = &mut self.bytes {
-            mover.row(bytes);
+        match &mut self.bytes {
+            Content::Own(bytes) => mover.row(bytes),
+            Content::Held(bytes) => _ = mover.boxed(bytes),
         }
+    }
+
+    /// What it holds on the heap, itself included as it is shared, bytes.
+    pub(super) fn heap_bytes(&self) -> usize {
+        fitting(size_of::<(Self, [usize; 2])>()) + self.bytes.heap_bytes()
     }
 
     /// Bytes of its entries.

@@ -94,7 +94,7 @@ pub enum StreamChange<'a> {
 
 /// What a group takes, with its name, bytes.
 pub(super) fn group_bytes(name: &[u8], group: &Group) -> usize {
-    fitting(size_of::<Group>()) + fitting(name.len()) + group.heap_bytes()
+    fitting(name.len()) + group.heap_bytes()
 }
 
 impl Stream {
@@ -110,7 +110,7 @@ impl Stream {
                 (self.last_id, self.max_deleted, self.entries_added) = (last_id, max_deleted, entries_added);
             }
             StreamChange::SetGroup { group, last_id, entries_read } => {
-                if self.groups.contains_key(group) {
+                if self.group(group).is_some() {
                     self.change_group(group, |group| {
                         (group.last_id, group.entries_read) = (last_id, entries_read);
                     });
@@ -119,8 +119,8 @@ impl Stream {
                 }
             }
             StreamChange::DestroyGroup { group } => {
-                if let Some((name, group)) = self.groups.remove_entry(group) {
-                    self.group_bytes -= group_bytes(&name, &group);
+                if let Some(gone) = self.groups.remove(group) {
+                    self.account.heap -= group_bytes(group, &gone);
                 }
             }
             StreamChange::See { group, consumer, now_ms, is_active } => {
@@ -145,53 +145,49 @@ impl Stream {
             return;
         }
         self.last_id = id;
-        self.len += 1;
         self.entries_added = self.entries_added.wrapping_add(1);
-        if let Some((&first, block)) = self.blocks.iter_mut().next_back() {
-            let block = Arc::make_mut(block);
+        if let Some((&first, block)) = self.blocks.last_mut() {
             if block.has_room(fields) {
-                let before = block.bytes();
-                block.push(first, id, fields);
-                self.block_bytes += block.bytes() - before;
-                return;
+                self.len += 1;
+                return self.account.edit(block, |block| block.push(first, id, fields));
             }
-            block.close();
+            self.account.edit(block, Block::close);
         }
-        let block = Block::new(id, fields);
-        self.block_bytes += block.bytes();
-        self.blocks.insert(id, Arc::new(block));
+        self.add_block(id, Arc::new(Block::new(id, fields)));
+    }
+
+    pub(super) fn add_block(&mut self, first: StreamId, block: Arc<Block>) {
+        self.len += u64::from(block.len);
+        self.account.add(&block);
+        self.blocks.insert(first, block);
     }
 
     fn delete(&mut self, id: StreamId) {
-        let Some((&first, _)) = self.blocks.range(..=id).next_back() else { return };
+        let Some(&(first, _)) = self.blocks.range(..=id).next_back() else { return };
         if self.remove_from(first, |found| found == id) > 0 {
             self.max_deleted = self.max_deleted.max(id);
         }
     }
 
     fn trim(&mut self, trimmed: Trimmed) {
-        while let Some(block) = self.blocks.first_entry() {
-            let (first, last) = (*block.key(), block.get().last);
-            if last > trimmed.through {
+        while let Some(&(first, ref block)) = self.blocks.first() {
+            if block.last > trimmed.through {
                 self.remove_from(first, |id| id <= trimmed.through);
                 break;
             }
-            let block = block.remove();
-            self.block_bytes -= block.bytes();
+            self.account.take(block);
             self.len -= u64::from(block.len);
+            self.blocks.pop_first();
         }
     }
 
     /// Removes entries of one block, and the block when nothing is left; how many entries went.
     fn remove_from(&mut self, first: StreamId, is_gone: impl Fn(StreamId) -> bool) -> usize {
         let Some(block) = self.blocks.get_mut(&first) else { return 0 };
-        let block = Arc::make_mut(block);
-        self.block_bytes -= block.bytes();
-        let removed = block.remove(first, is_gone);
+        let removed = self.account.edit(block, |block| block.remove(first, is_gone));
         if block.len == 0 {
+            self.account.take(block);
             self.blocks.remove(&first);
-        } else {
-            self.block_bytes += block.bytes();
         }
         self.len -= removed as u64;
         removed
@@ -199,19 +195,19 @@ impl Stream {
 
     fn change_group(&mut self, name: &[u8], change: impl FnOnce(&mut Group)) {
         if let Some(group) = self.groups.get_mut(name) {
-            self.group_bytes -= group_bytes(name, group);
+            self.account.heap -= group_bytes(name, group);
             change(group);
-            self.group_bytes += group_bytes(name, group);
+            self.account.heap += group_bytes(name, group);
         }
     }
 
     /// Puts a group there that is none yet; whether it was new.
     pub(super) fn add_group(&mut self, name: &[u8], group: Group) -> bool {
         let bytes = group_bytes(name, &group);
-        let is_new = !self.groups.contains_key(name);
+        let is_new = self.group(name).is_none();
         if is_new {
-            self.groups.insert(name.into(), Box::new(group));
-            self.group_bytes += bytes;
+            self.groups.insert(name.into(), group);
+            self.account.heap += bytes;
         }
         is_new
     }

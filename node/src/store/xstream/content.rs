@@ -8,6 +8,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
+use crate::store::allocator::fitting;
 use crate::store::item::Item;
 
 /// The bytes of a block, its own or shared. Two are equal if their bytes are.
@@ -19,7 +20,18 @@ pub(super) enum Content {
     Held(Box<Bytes>),
 }
 
+impl Default for Content {
+    fn default() -> Self {
+        Self::Own(Vec::new())
+    }
+}
+
 impl Content {
+    /// What it holds on the heap, bytes.
+    pub(super) fn heap_bytes(&self) -> usize {
+        fitting(if let Self::Own(bytes) = self { bytes.capacity() } else { self.len() })
+    }
+
     /// Its bytes, as readers get them.
     pub(super) fn item(&self) -> Item<'_> {
         match self {

@@ -3,22 +3,22 @@
 //! For: a group's place in the stream, its pending entries in order, its consumers.
 //! Not here: entries; which of them are given to whom (`command::stream`).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::id::StreamId;
 use crate::store::allocator::fitting;
-use crate::store::tree;
+use crate::store::gather::{Mover, Scattered};
+use crate::store::ordered::Ordered;
 
 /// A group. Its pending entries are those of its consumers.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Group {
     /// The last entry that was given to one of its consumers.
     pub last_id: StreamId,
     /// How many entries it has read since the stream began, if that is known.
     pub entries_read: Option<u64>,
-    pending: BTreeMap<StreamId, Pending>,
-    consumers: BTreeMap<Arc<[u8]>, Consumer>,
+    pending: Ordered<StreamId, Pending>,
+    consumers: Ordered<Arc<[u8]>, Consumer>,
     /// Bytes of what the consumers hold, with their names.
     consumer_bytes: usize,
 }
@@ -41,7 +41,7 @@ pub struct Consumer {
     pub seen_ms: u64,
     /// When it last got something, Unix ms.
     pub active_ms: Option<u64>,
-    pub(super) pending: BTreeSet<StreamId>,
+    pub(super) pending: Ordered<StreamId, ()>,
 }
 
 /// How often an entry was delivered, after it is delivered once more.
@@ -62,17 +62,38 @@ fn name_bytes(name: &[u8]) -> usize {
 
 impl Consumer {
     fn heap_bytes(&self) -> usize {
-        tree::bytes::<StreamId, ()>(self.pending.len())
+        self.pending.heap_bytes()
     }
 
     /// The entries that were given to it, in order.
     pub fn pending(&self) -> impl ExactSizeIterator<Item = StreamId> {
-        self.pending.iter().copied()
+        self.pending.iter().map(|(id, ())| *id)
     }
 
     /// Those from `from` on.
     pub fn pending_from(&self, from: StreamId) -> impl Iterator<Item = StreamId> + Clone {
-        self.pending.range(from..).copied()
+        self.pending.range(from..).map(|(id, ())| *id)
+    }
+}
+
+impl PartialEq for Group {
+    fn eq(&self, other: &Self) -> bool {
+        (self.last_id, self.entries_read, &self.pending, &self.consumers)
+            == (other.last_id, other.entries_read, &other.pending, &other.consumers)
+    }
+}
+
+impl Eq for Group {}
+
+impl Scattered for Group {
+    fn gather(&mut self, mover: &mut Mover) {
+        self.consumers.gather_with(mover, |(name, consumer), mover| {
+            mover.name(name);
+            consumer.pending.gather(mover);
+        });
+        self.pending.gather_with(mover, |(_, pending), mover| {
+            mover.same_name(&mut pending.consumer, |name| Some(&self.consumers.item(name)?.0));
+        });
     }
 }
 
@@ -112,8 +133,8 @@ impl Group {
 
     /// The consumer has asked for something, and has got it if `is_active`; it is created by that.
     pub(super) fn see(&mut self, name: &[u8], now_ms: u64, is_active: bool) {
-        if !self.consumers.contains_key(name) {
-            let consumer = Consumer { seen_ms: now_ms, active_ms: None, pending: BTreeSet::new() };
+        if self.consumer(name).is_none() {
+            let consumer = Consumer { seen_ms: now_ms, active_ms: None, pending: Ordered::default() };
             self.consumers.insert(name.into(), consumer);
             self.consumer_bytes += name_bytes(name);
         }
@@ -129,14 +150,13 @@ impl Group {
     pub(super) fn delete_consumer(&mut self, name: &[u8]) {
         if let Some(consumer) = self.consumers.remove(name) {
             self.consumer_bytes -= name_bytes(name) + consumer.heap_bytes();
-            consumer.pending.iter().for_each(|id| drop(self.pending.remove(id)));
-            self.free_empty_trees();
+            consumer.pending().for_each(|id| drop(self.pending.remove(&id)));
         }
     }
 
     /// Gives an entry to a consumer, which is there, whoever had it before.
     pub(super) fn deliver(&mut self, name: &[u8], id: StreamId, time_ms: u64, deliveries: Deliveries) {
-        let Some((name, _)) = self.consumers.get_key_value(name) else { return };
+        let Some((name, _)) = self.consumers.item(name) else { return };
         let name = Arc::clone(name);
         let before = self.pending.get(&id).map(|pending| (pending.count, Arc::clone(&pending.consumer)));
         let count = match (deliveries, &before) {
@@ -148,7 +168,7 @@ impl Group {
         if let Some((_, old)) = before {
             self.change_pending_at(&old, |pending| pending.remove(&id));
         }
-        self.change_pending_at(&name, |pending| pending.insert(id));
+        self.change_pending_at(&name, |pending| pending.insert(id, ()));
         self.pending.insert(id, Pending { consumer: name, delivered_ms: time_ms, count });
     }
 
@@ -156,31 +176,23 @@ impl Group {
     pub(super) fn acknowledge(&mut self, id: StreamId) {
         if let Some(Pending { consumer, .. }) = self.pending.remove(&id) {
             self.change_pending_at(&consumer, |pending| pending.remove(&id));
-            self.free_empty_trees();
         }
     }
 
-    fn change_pending_at(&mut self, name: &[u8], change: impl FnOnce(&mut BTreeSet<StreamId>) -> bool) {
+    fn change_pending_at(
+        &mut self,
+        name: &[u8],
+        change: impl FnOnce(&mut Ordered<StreamId, ()>) -> Option<()>,
+    ) {
         let Some(consumer) = self.consumers.get_mut(name) else { return };
         self.consumer_bytes -= consumer.heap_bytes();
-        if change(&mut consumer.pending) && consumer.pending.is_empty() {
-            consumer.pending = BTreeSet::new();
-        }
+        change(&mut consumer.pending);
         self.consumer_bytes += consumer.heap_bytes();
-    }
-
-    fn free_empty_trees(&mut self) {
-        if self.pending.is_empty() {
-            self.pending = BTreeMap::new();
-        }
-        if self.consumers.is_empty() {
-            self.consumers = BTreeMap::new();
-        }
     }
 
     /// Puts a consumer there that is none yet; whether it was new.
     pub(super) fn add_consumer(&mut self, name: &[u8], seen_ms: u64, active_ms: Option<u64>) -> bool {
-        if self.consumers.contains_key(name) {
+        if self.consumer(name).is_some() {
             return false;
         }
         self.see(name, seen_ms, false);
@@ -192,17 +204,17 @@ impl Group {
 
     /// What it holds on the heap, bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        tree::bytes::<StreamId, Pending>(self.pending.len())
-            + tree::bytes::<Arc<[u8]>, Consumer>(self.consumers.len())
-            + self.consumer_bytes
+        self.pending.heap_bytes() + self.consumers.heap_bytes() + self.consumer_bytes
     }
 
     /// Derives every relation again.
     #[cfg(test)]
     pub(super) fn check(&self) {
         let mut at_consumers = 0;
-        for (name, consumer) in &self.consumers {
-            assert!(consumer.pending.iter().all(|id| &self.pending[id].consumer == name));
+        for (name, consumer) in self.consumers.iter() {
+            assert!(
+                consumer.pending().all(|id| self.pending.get(&id).is_some_and(|it| it.consumer == *name))
+            );
             at_consumers += consumer.pending.len();
         }
         assert_eq!(at_consumers, self.pending.len(), "each pending entry is at its consumer");

@@ -8,10 +8,9 @@
 
 use super::allocator::fitting;
 use super::collection::Collection;
-use super::gather::{Mover, Pieces};
-use super::tree;
+use super::gather::{Mover, Scattered};
+use super::ordered::Ordered;
 use super::value::ValueRef;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod block;
@@ -34,20 +33,53 @@ pub use id::{ID_BYTES, Ids, StreamId};
 pub use trim::{Trim, Trimmed, Until};
 
 /// A stream. It may be empty, and stays.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Stream {
     /// By the first id of each; shared with clones and excerpts, as long as neither changes them.
-    blocks: BTreeMap<StreamId, Arc<Block>>,
+    blocks: Ordered<StreamId, Arc<Block>>,
     len: u64,
     last_id: StreamId,
     max_deleted: StreamId,
     entries_added: u64,
-    groups: BTreeMap<Box<[u8]>, Box<Group>>,
-    /// Bytes of all blocks.
-    block_bytes: usize,
-    /// Bytes of all groups with their names.
-    group_bytes: usize,
+    groups: Ordered<Box<[u8]>, Group>,
+    account: Account,
 }
+
+/// What the blocks and groups of a stream take, bytes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Account {
+    entries: usize,
+    heap: usize,
+}
+
+impl Account {
+    fn add(&mut self, block: &Block) {
+        self.entries += block.bytes();
+        self.heap += block.heap_bytes();
+    }
+
+    fn take(&mut self, block: &Block) {
+        self.entries -= block.bytes();
+        self.heap -= block.heap_bytes();
+    }
+
+    /// Changes a block that it counts.
+    fn edit<R>(&mut self, block: &mut Arc<Block>, edit: impl FnOnce(&mut Block) -> R) -> R {
+        self.take(block);
+        let result = edit(Arc::make_mut(block));
+        self.add(block);
+        result
+    }
+}
+
+impl PartialEq for Stream {
+    fn eq(&self, other: &Self) -> bool {
+        let figures = |it: &Self| (it.len, it.last_id, it.max_deleted, it.entries_added);
+        figures(self) == figures(other) && self.blocks == other.blocks && self.groups == other.groups
+    }
+}
+
+impl Eq for Stream {}
 
 impl Collection for Stream {
     type Ref<'a> = &'a Self;
@@ -70,24 +102,17 @@ impl Collection for Stream {
     }
 }
 
-/// Blocks that are a piece together.
-const PIECE_BLOCKS: usize = 64;
-
-impl Pieces for Stream {
-    fn pieces(&self) -> usize {
-        self.blocks.len().div_ceil(PIECE_BLOCKS)
-    }
-
-    fn gather(&mut self, piece: usize, mover: &mut Mover) {
-        let from = if piece == 0 { StreamId::default() } else { mover.next_block };
-        let mut blocks = self.blocks.range_mut(from..);
-        for (_, block) in blocks.by_ref().take(PIECE_BLOCKS) {
-            mover.look();
-            if let Some(block) = Arc::get_mut(block) {
+impl Scattered for Stream {
+    fn gather(&mut self, mover: &mut Mover) {
+        self.blocks.gather_with(mover, |(_, block), mover| {
+            if let Some(block) = mover.shared(block) {
                 block.gather(mover);
             }
-        }
-        mover.next_block = blocks.next().map_or(StreamId::MAX, |(id, _)| *id);
+        });
+        self.groups.gather_with(mover, |(name, group), mover| {
+            mover.slice(name);
+            group.gather(mover);
+        });
     }
 }
 
@@ -131,7 +156,7 @@ impl Stream {
     /// The id of the last entry; the least id if there is none.
     #[must_use]
     pub fn top_id(&self) -> StreamId {
-        self.blocks.last_key_value().map_or(StreamId::MIN, |(first, block)| block.top_id(*first))
+        self.blocks.last().map_or(StreamId::MIN, |(first, block)| block.top_id(*first))
     }
 
     /// The entry with this id.
@@ -166,13 +191,9 @@ impl Stream {
         &self,
         start: StreamId,
         end: StreamId,
-    ) -> impl DoubleEndedIterator<Item = (&StreamId, &Block)> + Clone + use<'_> {
+    ) -> impl DoubleEndedIterator<Item = &(StreamId, Arc<Block>)> + Clone + use<'_> {
         let from = self.blocks.range(..=start).next_back().map_or(start, |(first, _)| *first);
-        (start <= end)
-            .then(|| self.blocks.range(from..=end))
-            .into_iter()
-            .flatten()
-            .map(|(first, block)| (first, &**block))
+        (start <= end).then(|| self.blocks.range(from..=end)).into_iter().flatten()
     }
 
     /// No fewer entries than there are from `start` to `end`, and hardly more than are in as many full blocks; or
@@ -186,16 +207,16 @@ impl Stream {
     /// Bytes of all entries.
     #[must_use]
     pub fn item_bytes(&self) -> usize {
-        self.block_bytes
+        self.account.entries
     }
 
     /// What [`Self::range`] and [`Self::range_back`] need from `start` to `end`, to be read while others change the rest.
     #[must_use]
     pub fn excerpt(&self, start: StreamId, end: StreamId) -> Self {
-        let (first, last) = (self.blocks_of(start, end).next(), self.blocks_of(start, end).next_back());
-        let between = first.zip(last).map(|((first, _), (last, _))| self.blocks.range(first..=last));
-        let blocks =
-            between.into_iter().flatten().map(|(first, block)| (*first, Arc::clone(block))).collect();
+        let mut blocks = Ordered::default();
+        for (first, block) in self.blocks_of(start, end) {
+            blocks.insert(*first, Arc::clone(block));
+        }
         Self { blocks, ..Self::default() }
     }
 
@@ -207,24 +228,24 @@ impl Stream {
 
     /// The first ids of the blocks, in order.
     pub fn block_ids(&self) -> impl Iterator<Item = StreamId> {
-        self.blocks.keys().copied()
+        self.blocks.iter().map(|(first, _)| *first)
     }
 
     /// The first id of the last block.
     #[must_use]
     pub fn last_block(&self) -> Option<StreamId> {
-        self.blocks.keys().next_back().copied()
+        self.blocks.last().map(|(first, _)| *first)
     }
 
     /// The group of this name.
     #[must_use]
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.groups.get(name).map(Box::as_ref)
+        self.groups.get(name)
     }
 
     /// All groups, in the order of their names.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = (&[u8], &Group)> {
-        self.groups.iter().map(|(name, group)| (&name[..], &**group))
+        self.groups.iter().map(|(name, group)| (&name[..], group))
     }
 
     /// Whether entries behind `id` may have been deleted by their ids.
@@ -260,10 +281,7 @@ impl Stream {
     /// What it holds on the heap, itself included, bytes.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        let trees = tree::bytes::<StreamId, Arc<Block>>(self.blocks.len())
-            + tree::bytes::<Box<[u8]>, Box<Group>>(self.groups.len());
-        let blocks = self.blocks.len() * fitting(size_of::<(Block, [usize; 2])>());
-        fitting(size_of::<Self>()) + trees + blocks + self.block_bytes + self.group_bytes
+        fitting(size_of::<Self>()) + self.blocks.heap_bytes() + self.groups.heap_bytes() + self.account.heap
     }
 
     /// What `OBJECT ENCODING` answers.
@@ -279,10 +297,11 @@ impl Stream {
         assert!(ids.is_sorted_by(|one, next| one < next), "ids grow");
         assert!(ids.last().is_none_or(|top| *top <= self.last_id));
         assert_eq!(ids.len() as u64, self.len);
-        assert!(self.blocks.values().all(|block| block.len > 0 && block.len <= block.used));
-        assert_eq!(self.block_bytes, self.blocks.values().map(|block| block.bytes()).sum::<usize>());
-        let groups = self.groups.iter().map(|(name, group)| change::group_bytes(name, group));
-        assert_eq!(self.group_bytes, groups.sum::<usize>());
-        self.groups.values().for_each(|group| group.check());
+        assert!(self.blocks.iter().all(|(_, block)| block.len > 0 && block.len <= block.used));
+        let heap = self.groups().map(|(name, group)| change::group_bytes(name, group)).sum();
+        let mut account = Account { entries: 0, heap };
+        self.blocks.iter().for_each(|(_, block)| account.add(block));
+        assert_eq!(self.account, account);
+        self.groups().for_each(|(_, group)| group.check());
     }
 }

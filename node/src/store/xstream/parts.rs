@@ -76,18 +76,16 @@ impl Stream {
     /// Adds what such a row of parts holds, behind what there is; whether it fits there.
     #[must_use]
     pub fn append_parts<'a>(&mut self, parts: impl Iterator<Item = &'a [u8]>, source: &Source) -> bool {
-        let Some(more) = Self::from_parts(parts, source) else { return false };
-        let last = self.blocks.values().next_back().map(|block| block.last);
-        let first = more.blocks.keys().next().copied();
+        let Some(mut more) = Self::from_parts(parts, source) else { return false };
+        let last = self.blocks.last().map(|(_, block)| block.last);
+        let first = more.block_ids().next();
         if last.zip(first).is_some_and(|(last, first)| first <= last) {
             return false;
         }
         (self.last_id, self.max_deleted, self.entries_added) =
             (more.last_id, more.max_deleted, more.entries_added);
-        self.len += more.len;
-        self.block_bytes += more.block_bytes;
-        self.blocks.extend(more.blocks);
-        more.groups.into_iter().all(|(name, group)| self.add_group(&name, *group))
+        more.blocks.iter().for_each(|(first, block)| self.add_block(*first, Arc::clone(block)));
+        std::iter::from_fn(|| more.groups.pop_first()).all(|(name, group)| self.add_group(&name, group))
     }
 
     /// Is this part, which is not the first, a block of entries?
@@ -99,7 +97,7 @@ impl Stream {
     /// Are these the parts of a stream? No entry is copied to find out.
     #[must_use]
     pub fn are_parts<'a>(parts: impl Iterator<Item = &'a [u8]>) -> bool {
-        Self::built(parts, |_, _| Content::Own(Vec::new())).is_some()
+        Self::built(parts, |_, _| Content::default()).is_some()
     }
 
     /// The stream of these parts, if they are one. A long block that `source` allows to keep is not copied.
@@ -144,15 +142,12 @@ impl Stream {
     fn take_block(&mut self, mut part: &[u8], keep: impl FnOnce(&[u8]) -> Content) -> Option<()> {
         let first = take_id(&mut part)?;
         let (block, ids) = Block::read(part, first, keep)?;
-        let is_next =
-            *ids.start() > self.last_id && self.blocks.keys().next_back().is_none_or(|last| *last < first);
+        let is_next = *ids.start() > self.last_id && self.last_block().is_none_or(|last| last < first);
         if !is_next {
             return None;
         }
         self.last_id = *ids.end();
-        self.len += u64::from(block.len);
-        self.block_bytes += block.bytes();
-        self.blocks.insert(first, Arc::new(block));
+        self.add_block(first, Arc::new(block));
         Some(())
     }
 

@@ -37,7 +37,7 @@ impl Stream {
     #[must_use]
     pub fn trimmed(&self, trim: &Trim) -> Option<(Trimmed, u64)> {
         let (mut left, mut gone, mut through) = (self.len, 0, None);
-        for (first, block) in &self.blocks {
+        for (first, block) in self.blocks.iter() {
             let entries = u64::from(block.len);
             let is_done = matches!(trim.until, Until::Length(most) if left <= most);
             if is_done || (trim.limit > 0 && gone + entries > trim.limit) {
@@ -52,10 +52,9 @@ impl Stream {
                 let (part, last) = match trim.until {
                     _ if trim.is_rough => (0, None),
                     Until::Length(most) => (left - most, ids.nth((left - most - 1) as usize)),
-                    Until::Id(id) => {
-                        let ids: Vec<_> = ids.take_while(|found| *found < id).collect();
-                        (ids.len() as u64, ids.last().copied())
-                    }
+                    Until::Id(id) => ids
+                        .take_while(|found| *found < id)
+                        .fold((0, None), |(count, _), id| (count + 1, Some(id))),
                 };
                 gone += part;
                 through = last.or(through);
