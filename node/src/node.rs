@@ -36,6 +36,7 @@ use crate::env::random::random;
 use crate::env::{Clock, Tick};
 use crate::executor::{Executor, worker_number};
 use crate::net::clients::Registry;
+use crate::net::connection::kit::Kits;
 use crate::net::connection::round::Rounds;
 use crate::net::forward::Forwards;
 use crate::net::peer::Latest;
@@ -97,6 +98,8 @@ pub struct Node {
     pub stats: Stats,
     /// What the connections of each worker do together.
     pub rounds: Rounds,
+    /// The buffers that no connection needs at the moment.
+    pub kits: Kits,
     /// What they hold while they wait.
     pub portions: Portions,
     /// Commands that took long.
@@ -177,6 +180,7 @@ impl Node {
             chronicle: Chronicle::default(),
             stats: Stats::new(usize::from(config.limits.threads)),
             portions: Portions::new(usize::from(config.limits.threads)),
+            kits: Kits::new(usize::from(config.limits.threads)),
             rounds: Rounds::new(usize::from(config.limits.threads)),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),

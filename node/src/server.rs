@@ -305,7 +305,10 @@ async fn sample_stats(node: Arc<Node>) {
             );
             known_refused = refused;
         }
-        node.clients.wake_silent(now, node.live.timeout());
+        if let Some(timeout) = node.live.timeout() {
+            node.clients.wake_silent(now, timeout);
+        }
+        node.kits.tidy();
         node.links().all().iter().for_each(|link| link.stopwatch.arm());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }

@@ -232,8 +232,14 @@ impl Batch {
         }
     }
 
-    /// Frees what a large batch has left, before a connection falls silent.
-    pub fn give_back_buffers(&mut self) {
+    /// Frees the room for replies, unless there are some.
+    pub fn free_spare_room(&mut self) {
+        if self.out.is_empty() {
+            self.out = Rope::new();
+        }
+    }
+
+    fn give_back_buffers(&mut self) {
         self.out = Rope::new();
         self.scratch = Rope::new();
         self.commands = Vec::new();

@@ -25,9 +25,7 @@ use korum_protocol::resp::ProtocolVersion;
 /// Longest name, library name or version that a client may give itself, bytes.
 pub const NAME_BYTES_MAX: usize = 1024;
 
-/// A connection that is silent for so long gives its buffers back.
-pub(super) const BUFFERS_KEPT: Duration = Duration::from_secs(1);
-/// One that has sent nothing of a long request for so long has stalled, or is as slow: two looks at what clients hold
+/// A client that has sent nothing of a long request for so long has stalled, or is as slow: two looks at what clients hold
 /// (`hoard`), in which others send megabytes.
 const STALLED: Duration = Duration::from_millis(20);
 
@@ -80,17 +78,6 @@ impl Unblock {
     pub const ERROR: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 }
 
-/// Does a connection wait for its client to send something?
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Rest {
-    /// It is at work.
-    Not,
-    /// It does, and holds buffers.
-    WithBuffers,
-    /// It does, and holds none.
-    WithoutBuffers,
-}
-
 /// Bytes that lie between a connection and its socket (`spool`).
 pub(super) struct Spooled {
     pub requests: usize,
@@ -134,7 +121,7 @@ pub struct Client {
     killed: AtomicBool,
     /// Given when it is killed or unblocked, or when the first message waits for it.
     wake: Wake,
-    rest: AtomicU8,
+    is_resting: AtomicBool,
     labels: Mutex<Labels>,
 }
 
@@ -198,7 +185,7 @@ impl Client {
             unblock: AtomicU8::new(0),
             killed: AtomicBool::new(false),
             wake: Wake::default(),
-            rest: AtomicU8::new(Rest::Not as u8),
+            is_resting: AtomicBool::new(false),
             labels: Mutex::default(),
         }
     }
@@ -219,24 +206,20 @@ impl Client {
     }
 
     /// Tells whether it waits for its client to send something.
-    pub(super) fn set_rest(&self, rest: Rest) {
-        self.rest.store(rest as u8, Relaxed);
+    pub(super) fn set_resting(&self, is_resting: bool) {
+        self.is_resting.store(is_resting, Relaxed);
     }
 
-    /// Wakes it, if it waits for its client, when it has been silent for so long that it holds its buffers no longer, or
-    /// is closed.
-    pub(super) fn wake_if_silent(&self, now: Tick, timeout: Option<Duration>) {
-        let rest = self.rest.load(Relaxed);
-        let silent = now.since(self.last_used());
-        let has_buffers = rest == Rest::WithBuffers as u8 && silent >= BUFFERS_KEPT;
-        if has_buffers || rest != Rest::Not as u8 && timeout.is_some_and(|longest| silent >= longest) {
+    /// Wakes it, if it has waited for its client for so long.
+    pub(super) fn wake_if_silent(&self, now: Tick, timeout: Duration) {
+        if self.is_resting.load(Relaxed) && now.since(self.last_used()) >= timeout {
             self.wake();
         }
     }
 
     /// Has it stopped sending in the middle of a long request?
     pub(super) fn is_stalled(&self, now: Tick) -> bool {
-        self.rest.load(Relaxed) != Rest::Not as u8
+        self.is_resting.load(Relaxed)
             && self.query_bytes.load(Relaxed) > LONG_REQUEST_BYTES as u64
             && now.since(self.last_used()) >= STALLED
     }

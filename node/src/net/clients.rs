@@ -192,9 +192,9 @@ impl Registry {
         self.clients().values().filter(|client| client.close_overrun(messages, replies, now)).count()
     }
 
-    /// Wakes those who have been silent for so long that they hold no buffers any more, or are closed. To be called about
+    /// Wakes those who have been silent for so long that they are closed. To be called about
     /// once a second, so that no connection needs a timer of its own.
-    pub fn wake_silent(&self, now: Tick, timeout: Option<Duration>) {
+    pub fn wake_silent(&self, now: Tick, timeout: Duration) {
         self.clients().values().for_each(|client| client.wake_if_silent(now, timeout));
     }
 

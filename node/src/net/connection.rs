@@ -6,16 +6,18 @@
 //! client that does not read.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
-//! A connection that has been idle for a second or two holds no buffers; it needs no timer for that, since somebody looks
-//! at all of them once a second.
+//! A connection that waits for its next request holds no buffers (`kit`), and is not read while very many others wait for
+//! other nodes (`throng`).
 
 mod between;
 mod jam;
+pub mod kit;
 mod line;
 mod relay;
 pub mod round;
 mod take;
 mod talk;
+mod throng;
 mod wide;
 
 use std::io;
@@ -24,11 +26,12 @@ use std::time::Duration;
 
 use bytes::Buf;
 use korum_protocol::command::CommandSpec;
-use korum_protocol::resp::request::{RequestLimits, RequestParser};
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
 use self::jam::{Jam, Until};
+use self::kit::Kit;
 pub(super) use self::line::Refusal;
 use self::relay::Luck;
 use self::round::Seat;
@@ -72,6 +75,8 @@ pub struct Connection {
     pub(super) socket: Socket,
     pub(super) place: Place,
     pub(super) session: Session,
+    /// While it has borrowed one; else parser, buffers and batch have no room to spare.
+    kit: Option<Box<Kit>>,
     pub(super) parser: RequestParser,
     pub(super) input: Input,
     /// Of the long request with which the input begins, under a memory limit.
@@ -90,6 +95,8 @@ pub struct Connection {
     jam: Jam,
     /// Its last batch had to wait.
     has_waited: bool,
+    /// None has since it was at rest.
+    has_rested: bool,
 }
 
 /// What a connection has to do next.
@@ -156,9 +163,9 @@ impl Connection {
             session.log_in(user);
             place.client.set_user(&user.name);
         }
-        let limits = RequestLimits { bulk_bytes: node.live.proto_max_bulk_len(), ..RequestLimits::default() };
         let connection = Box::new(Self {
-            parser: RequestParser::new(limits),
+            kit: None,
+            parser: RequestParser::default(),
             input: Input::default(),
             turn: None,
             inflow: None,
@@ -170,6 +177,7 @@ impl Connection {
             luck: Luck::default(),
             jam: Jam::default(),
             has_waited: false,
+            has_rested: false,
             batch: Box::new(Batch::new(random())),
             node,
             socket,
@@ -185,7 +193,10 @@ impl Connection {
         let (mut due, mut effort) = (Due::Read, Effort::default());
         loop {
             match due {
-                Due::Read if self.is_at_rest() => (self, due) = seat.sit(self).await,
+                Due::Read if self.is_at_rest() => {
+                    self.jam = Jam::default();
+                    (self, due) = seat.sit(self).await;
+                }
                 Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
                 Due::Look => due = if self.is_silent_for_too_long() { Due::End } else { Due::Read },
                 Due::ReadOn | Due::Run if self.place.client.is_killed() => return Ok(()),
@@ -221,12 +232,7 @@ impl Connection {
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
-                if between::may_wait_for_others(spec) {
-                    self.input.narrow();
-                    self.write(Until::Sent).await?;
-                }
-                let request = self.take_request(length);
-                Box::pin(self.run_alone_in_room(spec, request.buffer())).await;
+                Box::pin(self.run_between(spec, length)).await?;
                 used += length;
             }
             After::Large(spec, length) => {
@@ -281,12 +287,14 @@ impl Connection {
     /// Passes messages on until a pause of all clients is over, or this one is killed.
     async fn sit_out_pause(&mut self) -> io::Result<()> {
         while !self.place.client.is_killed() {
+            self.travel_light();
             tokio::select! {
                 biased;
                 () = self.node.clients.pause_over(self.node.clock()) => break,
                 () = self.place.client.needed() => self.write_messages().await?,
             }
         }
+        self.borrow_kit();
         Ok(())
     }
 
@@ -344,8 +352,13 @@ impl Connection {
         self.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
         if self.has_waited {
             let waiting = self.node.portions.wait();
-            deadline = self.batch.finish_part(&self.node, input, deadline, self.node.portion()).await;
+            let ticket = std::mem::take(&mut self.has_rested)
+                .then(|| self.node.rounds.join(self.batch.len(), input.len()));
+            // Boxed, or the task of each connection would take 3 KB more.
+            deadline =
+                Box::pin(self.batch.finish_part(&self.node, input, deadline, self.node.portion())).await;
             drop(waiting);
+            ticket.iter().for_each(|ticket| self.node.rounds.leave(ticket));
             if self.batch.is_unfinished() {
                 // What does not fit a portion is forwarded again for each.
                 self.commands_max = self.commands_max.min(self.batch.len()).div_ceil(2);

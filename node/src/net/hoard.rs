@@ -122,7 +122,6 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
-    use crate::net::client::Rest;
     use crate::net::clients::{Place, Registry};
     use crate::net::session::PortKind;
 
@@ -162,7 +161,7 @@ mod tests {
         // One stands in line, one sends, four have stalled, and one has begun a short request.
         let places = holding(&[900_000, 800_000, 400_000, 300_000, 200_000, 100_000, 100]);
         let now = Tick(1_000_000_000);
-        places[1..].iter().for_each(|place| place.client.set_rest(Rest::WithBuffers));
+        places[1..].iter().for_each(|place| place.client.set_resting(true));
         places[1].client.heard(now);
         assert_eq!(close(&places, 2_700_000, now), (1, vec![2]));
         assert_eq!(close(&places, 2_300_000, now), (1, vec![0, 2]));
@@ -173,7 +172,7 @@ mod tests {
         for (limit, closed) in [(1_100_000, vec![0]), (900_000, vec![0, 1]), (700_000, vec![3])] {
             let places = holding(&[100_000, 200_000, 100_000, 800_000]);
             for (place, heard) in places.iter().zip(0..) {
-                place.client.set_rest(Rest::WithBuffers);
+                place.client.set_resting(true);
                 place.client.heard(Tick(heard));
             }
             assert_eq!(close(&places, limit, Tick(1_000_000_000)).1, closed);

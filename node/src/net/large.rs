@@ -177,6 +177,7 @@ impl Connection {
     /// Writes what others have to say to the client, a part of it: its own commands have their turn too. The limits of
     /// replies are not for that; the outbox has its own.
     pub(super) async fn write_messages(&mut self) -> io::Result<()> {
+        self.borrow_kit();
         if let Some(outbox) = self.place.client.outbox() {
             outbox.take(MESSAGES_BYTES, &mut self.output);
         }

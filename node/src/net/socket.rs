@@ -39,17 +39,6 @@ impl Socket {
         matches!(self, Self::Tls(_))
     }
 
-    /// Waits until there is something to read, or the end, without room for it. Safe to cancel.
-    ///
-    /// # Errors
-    /// When the connection is broken.
-    pub async fn readable(&mut self) -> io::Result<()> {
-        match self {
-            Self::Plain(stream) => stream.readable().await,
-            Self::Tls(stream) => stream.fill_buf().await.map(drop),
-        }
-    }
-
     /// Waits for bytes and leaves them there; false at the end. Safe to cancel.
     ///
     /// # Errors

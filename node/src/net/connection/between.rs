@@ -7,12 +7,13 @@ use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::resp::Args;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 
-use super::{Connection, Refusal};
+use super::{Connection, READ_BYTES, Refusal, Until};
 use crate::admin::stats::Counter;
 use crate::dispatch::keyless::Asker;
 use crate::dispatch::{alone, blocking, track};
@@ -36,8 +37,24 @@ struct Meanwhile {
 }
 
 impl Connection {
-    /// Runs it; its reply goes to the output buffer.
-    pub(super) async fn run_alone_in_room(&mut self, spec: &'static CommandSpec, request: &[u8]) {
+    /// Runs the request of this length with which the input begins; its reply goes to the output buffer.
+    pub(super) async fn run_between(&mut self, spec: &'static CommandSpec, length: usize) -> io::Result<()> {
+        let may_wait = may_wait_for_others(spec);
+        if may_wait {
+            self.input.narrow();
+            self.write(Until::Sent).await?;
+        }
+        let mut request = self.take_request(length).buffer().clone();
+        if may_wait && length <= READ_BYTES {
+            request = Bytes::copy_from_slice(&request);
+            self.travel_light();
+        }
+        self.run_alone_in_room(spec, &request).await;
+        self.borrow_kit();
+        Ok(())
+    }
+
+    async fn run_alone_in_room(&mut self, spec: &'static CommandSpec, request: &[u8]) {
         if self.is_large_exec(spec) {
             match self.scratch(spec, request, || false).await {
                 Ok(mut scratch) => {
@@ -139,7 +156,7 @@ pub(super) fn waits_for_others(spec: &CommandSpec, args: &Args<'_>) -> bool {
 }
 
 /// The same with any arguments.
-pub(super) fn may_wait_for_others(spec: &CommandSpec) -> bool {
+fn may_wait_for_others(spec: &CommandSpec) -> bool {
     spec.id == CommandId::Wait || spec.flags.contains(Flags::BLOCKING)
 }
 

@@ -18,6 +18,7 @@ use super::{Connection, READ_BYTES};
 use crate::env::Tick;
 use crate::net::client::Spooled;
 use crate::net::inflow::Inflow;
+use crate::net::input::Shape;
 use crate::net::portion::Holding;
 use crate::net::socket::{Socket, UNFLUSHED_BYTES_MAX};
 use crate::net::spool::{Unread, Unsent, WRITE_BYTES};
@@ -169,7 +170,8 @@ impl Connection {
                 }
                 Step::Outrun => break,
                 Step::Waited if self.is_stuck_for_too_long() => return Err(io::ErrorKind::TimedOut.into()),
-                Step::Waited | Step::Counted => {}
+                Step::Waited => self.free_spare_room(),
+                Step::Counted => {}
             }
             if unrested >= WRITE_BYTES {
                 unrested = 0;
@@ -199,6 +201,14 @@ impl Connection {
             () = place.client.killed() => Err(io::ErrorKind::ConnectionAborted.into()),
             () = async { tokio::time::sleep(pause).await } => Ok(Step::Waited),
         }
+    }
+
+    /// It may wait for any time: it keeps hardly more than what counts.
+    fn free_spare_room(&mut self) {
+        if self.input.len() < self.input.capacity().min(READ_BYTES) && !self.input.is(Shape::Fitted) {
+            self.input.shrink();
+        }
+        self.batch.free_spare_room();
     }
 
     fn stillness_needed(&self) -> Duration {

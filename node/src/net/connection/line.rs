@@ -11,7 +11,6 @@ use korum_protocol::command::{CommandId, CommandSpec};
 
 use super::Connection;
 use super::talk::{Heard, rest_until};
-use crate::net::client::Rest;
 use crate::net::front::{Write, scratch_of_transaction};
 use crate::net::inflow::{Inflow, scratch_for};
 use crate::net::input::Shape;
@@ -188,7 +187,7 @@ impl Connection {
             return Ok(Heard::Ready);
         }
         let sent = async { Ok(if self.socket.has_more().await? { Heard::Ready } else { Heard::Closed }) };
-        rest_until(&self.place.client, Rest::WithBuffers, sent).await
+        rest_until(&self.place.client, sent).await
     }
 
     fn needs_turn(&self) -> bool {

@@ -97,6 +97,11 @@ impl Relay {
         at == input.len()
     }
 
+    /// How many those are.
+    pub(super) fn noted(&self) -> usize {
+        self.asked.len()
+    }
+
     /// Must the lanes [depart](Self::depart) before they take the keys that were noted last?
     pub(super) fn is_full(&self) -> bool {
         self.count + self.asked.len() > KEYS_MAX

@@ -24,11 +24,12 @@ use korum_protocol::map::PartitionId;
 
 use super::relay::Relay;
 use super::talk::KEPT_BUFFER_BYTES;
+use super::throng::{Throng, Ticket};
 use super::{Connection, Due};
 use crate::dispatch::Batch;
 use crate::env::Tick;
 use crate::env::random::random;
-use crate::executor::lock;
+use crate::executor::{lock, worker_number};
 use crate::net::clients::Client;
 use crate::node::Node;
 use crate::store::HashPosition;
@@ -69,7 +70,7 @@ enum Awaits {
     /// Its client.
     Request,
     /// The end of its trip: its requests are with the relay.
-    Relay,
+    Relay(Ticket),
     /// Its task, which is to fetch it for this.
     Task(Due),
 }
@@ -80,6 +81,7 @@ struct Rung {
     seats: VecDeque<usize>,
     /// The task of the rounds, while it waits for one.
     task: Option<Waker>,
+    throng: Throng,
 }
 
 /// What a socket wakes while its connection sits.
@@ -92,7 +94,18 @@ impl Wake for Bell {
     fn wake(self: Arc<Self>) {
         let mut rung = lock(&self.table.rung);
         rung.seats.push_back(self.seat);
-        if let Some(task) = rung.task.take() {
+        rung.wake();
+    }
+}
+
+impl Rung {
+    /// Has a connection that comes to rest to stand in line, though its next request may be there?
+    fn holds_up(&self) -> bool {
+        self.throng.is_dense() || self.seats.len() > MEMBERS_MAX
+    }
+
+    fn wake(&mut self) {
+        if let Some(task) = self.task.take() {
             task.wake();
         }
     }
@@ -103,6 +116,18 @@ impl Rounds {
     #[must_use]
     pub fn new(workers: usize) -> Self {
         Self((0..workers.max(1)).map(|_| Arc::default()).collect())
+    }
+
+    /// As [`Throng::join`], at this worker.
+    pub(super) fn join(&self, commands: usize, bytes: usize) -> Ticket {
+        lock(&self.0[worker_number()].rung).throng.join(commands, bytes)
+    }
+
+    pub(super) fn leave(&self, ticket: &Ticket) {
+        let mut rung = lock(&self.0[worker_number()].rung);
+        if rung.throng.leave(ticket) {
+            rung.wake();
+        }
     }
 }
 
@@ -132,7 +157,11 @@ impl Seat {
     pub(super) async fn sit(&self, mut connection: Box<Connection>) -> (Box<Connection>, Due) {
         {
             let chair = &mut lock(&self.table.chairs).all[self.number];
-            if let Poll::Ready(due) = connection.poll_request(&chair.bell) {
+            connection.has_rested = true;
+            if lock(&self.table.rung).holds_up() {
+                connection.return_kit();
+                chair.bell.wake_by_ref();
+            } else if let Poll::Ready(due) = connection.poll_request(&chair.bell) {
                 return (connection, due);
             }
             chair.connection = Some(connection);
@@ -147,7 +176,10 @@ impl Seat {
         let due = match awaits {
             Awaits::Request => Due::Look,
             // What has begun is answered, also if it is woken to be closed.
-            Awaits::Relay => Due::Answer(connection.take_batch(connection.node.clock().now())),
+            Awaits::Relay(ticket) => {
+                connection.node.rounds.leave(&ticket);
+                Due::Answer(connection.take_batch(connection.node.clock().now()))
+            }
             Awaits::Task(due) => due,
         };
         (connection, due)
@@ -219,10 +251,10 @@ struct Member {
 
 impl Round {
     /// Takes those that have rung; who is left is in the next round, behind the worker's other tasks.
-    fn begin(&mut self, rung: &mut Rung, context: &Context<'_>) {
-        let count = rung.seats.len().min(MEMBERS_MAX);
+    fn begin(&mut self, rung: &mut Rung, context: &mut Context<'_>) {
+        let count = if rung.throng.admits(context) { rung.seats.len().min(MEMBERS_MAX) } else { 0 };
         self.rung.extend(rung.seats.drain(..count));
-        if rung.seats.is_empty() {
+        if count == 0 || rung.seats.is_empty() {
             rung.task = Some(context.waker().clone());
         } else {
             context.waker().wake_by_ref();
@@ -265,7 +297,8 @@ impl Round {
                 self.take_back(chairs, now);
             }
             self.relay.board(node, &view, *seat, &connection.input, &connection.session);
-            chairs[*seat].receive(member.connection, Awaits::Relay);
+            let ticket = node.rounds.join(self.relay.noted(), connection.input.len());
+            chairs[*seat].receive(member.connection, Awaits::Relay(ticket));
         }
         self.come = come;
         if !self.relay.is_empty() {
@@ -281,8 +314,10 @@ impl Round {
         while let Some((seat, is_well)) = self.relay.next_ended() {
             let chair = &mut chairs[seat];
             // Its task may have fetched it meanwhile.
-            let is_awaited = matches!(chair.awaits, Awaits::Relay);
-            if let Some(mut connection) = chair.connection.take_if(|_| is_awaited) {
+            if let Awaits::Relay(ticket) = &chair.awaits
+                && let Some(mut connection) = chair.connection.take()
+            {
+                connection.node.rounds.leave(ticket);
                 connection.luck.note(is_well);
                 if is_well {
                     connection.take_relayed(&mut self.relay, seat, now);

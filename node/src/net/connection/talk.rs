@@ -4,8 +4,10 @@
 //! Not here: what is read and written (`connection`), turns and room for long requests (`line`, `large`), writes that
 //! wait (`jam`), messages of channels (`pubsub`).
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -13,11 +15,9 @@ use bytes::BufMut;
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncReadExt;
 
-use super::jam::Jam;
 use super::{Connection, Due, READ_BYTES, Until};
 use crate::admin::stats::Counter;
 use crate::executor::worker_number;
-use crate::net::client::{BUFFERS_KEPT, Rest};
 use crate::net::clients::{Client, Flag};
 use crate::net::input::Input;
 use crate::net::intake::Turn;
@@ -114,35 +114,50 @@ impl Connection {
         }
     }
 
-    /// Is nothing to be done but to wait for the next request, with a buffer for it?
+    /// Is anything of requests under way beside what its input has?
+    #[inline]
+    pub(super) fn is_midway(&self) -> bool {
+        self.turn.is_some() || self.skipped.is_some() || self.jam.unread.bytes() > 0
+    }
+
+    /// Is nothing to be done but to wait for the next request?
     #[inline]
     pub(super) fn is_at_rest(&self) -> bool {
         let client = &self.place.client;
         let is_needed = client.is_killed() || client.has_messages() || self.listens();
-        let is_midway = self.turn.is_some() || self.skipped.is_some() || self.jam.unread.bytes() > 0;
-        self.input.is_empty() && self.input.capacity() > 0 && !is_midway && !is_needed
+        self.input.is_empty() && !self.is_midway() && !is_needed
     }
 
     /// Reads what has come to a connection that is at rest; if there is nothing, `bell` is woken when there is.
     #[inline]
     pub(super) fn poll_request(&mut self, bell: &Waker) -> Poll<Due> {
+        let heard = self.poll_first_bytes(&mut Context::from_waker(bell));
+        self.place.client.set_resting(heard.is_pending());
+        heard.map(|heard| {
+            let Heard::Bytes(count) = heard else { return Due::End };
+            self.count_read(count);
+            if self.may_read_on() { Due::ReadOn } else { Due::Run }
+        })
+    }
+
+    /// Reads where it [needs no kit](Self::needs_no_kit); it has one afterwards only if something has come.
+    #[inline]
+    fn poll_first_bytes(&mut self, context: &mut Context<'_>) -> Poll<Heard> {
+        self.borrow_kit();
         if !self.input.rewind() {
             self.input.grow(READ_BYTES);
         }
-        let read = pin!(self.socket.read_buf(&mut *self.input)).poll(&mut Context::from_waker(bell));
-        self.place.client.set_rest(if read.is_pending() { Rest::WithBuffers } else { Rest::Not });
-        read.map(|read| match read {
-            Ok(0) | Err(_) => Due::End,
-            Ok(count) => {
-                self.count_read(count);
-                if self.may_read_on() { Due::ReadOn } else { Due::Run }
-            }
-        })
+        let read = pin!(self.socket.read_buf(&mut *self.input)).poll(context);
+        if let Poll::Ready(Ok(count @ 1..)) = read {
+            return Poll::Ready(Heard::Bytes(count));
+        }
+        self.return_kit();
+        read.map(|_| Heard::Closed)
     }
 
     /// It does not wait for its client any more.
     pub(super) fn rise(&self) {
-        self.place.client.set_rest(Rest::Not);
+        self.place.client.set_resting(false);
     }
 
     pub(super) fn count_read(&self, bytes: usize) {
@@ -167,6 +182,9 @@ impl Connection {
             if self.place.client.is_killed() {
                 return Ok(false);
             }
+            if !self.needs_no_kit() && self.jam.unread.bytes() == 0 {
+                self.travel_light();
+            }
             let heard = if self.turn.is_some() || self.is_in_long_request() {
                 Box::pin(self.listen_in_turn()).await?
             } else {
@@ -177,10 +195,6 @@ impl Connection {
             }
             match heard {
                 Heard::Closed => return Ok(false),
-                Heard::Ready => {
-                    // What is to be read needs room from now on.
-                    self.make_room().await;
-                }
                 Heard::Bytes(count) => {
                     self.count_read(count);
                     self.turn.iter_mut().for_each(|turn| turn.has_read(count));
@@ -190,7 +204,7 @@ impl Connection {
                     return Ok(true);
                 }
                 Heard::Wake if self.is_silent_for_too_long() => return Ok(false),
-                Heard::Wake => {}
+                Heard::Wake | Heard::Ready => {}
             }
         }
     }
@@ -206,33 +220,27 @@ impl Connection {
 
     /// Waits until the client has sent something, or the connection is woken.
     pub(super) async fn listen(&mut self) -> io::Result<Heard> {
+        self.borrow_kit();
         if self.jam.unread.bytes() > 0 {
             tokio::task::coop::consume_budget().await;
             let most = self.make_room().await;
             return Ok(Heard::Bytes(self.read_spooled(most)));
         }
-        if self.input.capacity() == 0 {
-            let ready = async { self.socket.readable().await.map(|()| Heard::Ready) };
-            return rest_until(&self.place.client, Rest::WithoutBuffers, ready).await;
+        if self.needs_no_kit() {
+            let client = Arc::clone(&self.place.client);
+            return rest_until(&client, poll_fn(|context| self.poll_first_bytes(context).map(Ok))).await;
         }
         let most = self.make_room().await;
         let read = async {
             let count = self.socket.read_buf(&mut (&mut *self.input).limit(most)).await?;
             Ok(if count == 0 { Heard::Closed } else { Heard::Bytes(count) })
         };
-        rest_until(&self.place.client, Rest::WithBuffers, read).await
+        rest_until(&self.place.client, read).await
     }
 
-    /// Is the connection to be closed since its client has been silent for too long? One that has been for a while
-    /// gives its buffers back.
-    pub(super) fn is_silent_for_too_long(&mut self) -> bool {
+    /// Is the connection to be closed since its client has been silent for too long?
+    pub(super) fn is_silent_for_too_long(&self) -> bool {
         let silent = self.node.clock().now().since(self.place.client.last_used());
-        if silent >= BUFFERS_KEPT && self.input.is_empty() && self.jam.unread.bytes() == 0 {
-            self.jam = Jam::default();
-            self.input = Input::default();
-            self.output = Rope::new();
-            self.batch.give_back_buffers();
-        }
         self.silence_max().is_some_and(|longest| silent >= longest)
     }
 
@@ -245,18 +253,17 @@ impl Connection {
 /// A connection rests until its socket has told something, or it is woken.
 pub(super) async fn rest_until(
     client: &Client,
-    rest: Rest,
     told: impl Future<Output = io::Result<Heard>>,
 ) -> io::Result<Heard> {
     // Messages that are left over wait for the client's own commands, if there are any, and for nothing else.
     let has_messages = client.has_messages();
-    client.set_rest(rest);
+    client.set_resting(true);
     let heard = tokio::select! {
         biased;
         heard = told => heard,
         () = client.woken() => Ok(Heard::Wake),
         () = std::future::ready(()), if has_messages => Ok(Heard::Wake),
     };
-    client.set_rest(Rest::Not);
+    client.set_resting(false);
     heard
 }

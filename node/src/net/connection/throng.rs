@@ -1,0 +1,105 @@
+//! While very much waits for other nodes, new requests stay in their sockets.
+//!
+//! For: thousands of connections that all send at once. Read, each request would be in memory several times and no
+//! sooner done, and some would lose every race for a link until their time is over. Unread, they keep their order.
+//! Not here: reading (`round`), how much one batch may gather (`portion`), the line of long requests (`intake`).
+//!
+//! Only the first batch that waits behind a rest counts, so that endless pipelines keep nobody out.
+
+use std::pin::Pin;
+use std::task::Context;
+use std::time::Duration;
+
+use tokio::time::Sleep;
+
+/// What may wait at one worker, bytes: 800 short commands, more than it runs in a round trip of some milliseconds.
+const WEIGHT_MAX: usize = 8 << 20;
+/// What a batch is taken to need, and each of its commands with its reply, bytes.
+const BATCH_BYTES: usize = 8 << 10;
+const COMMAND_BYTES: usize = 2 << 10;
+/// A request is there so many times: as it came, in effects and frames.
+const COPIES: usize = 4;
+/// Fewer batches hold nobody up, however large they are.
+const BATCHES_MIN: usize = 128;
+/// If none has ended for so long, they wait for a silent node or a slow command, which others need not.
+const PATIENCE: Duration = Duration::from_millis(20);
+
+/// The batches of one worker that wait.
+#[derive(Default)]
+pub(super) struct Throng {
+    weight: usize,
+    /// Those of earlier ones do not count any more.
+    generation: u64,
+    /// It runs while somebody is held up.
+    timer: Option<Pin<Box<Sleep>>>,
+    /// One has ended since that was set.
+    has_moved: bool,
+}
+
+/// One of them.
+#[must_use]
+pub(super) struct Ticket {
+    weight: usize,
+    generation: u64,
+}
+
+impl Throng {
+    /// A batch of so many commands and bytes of requests begins to wait.
+    pub fn join(&mut self, commands: usize, bytes: usize) -> Ticket {
+        let weight = (BATCH_BYTES + COMMAND_BYTES * commands + COPIES * bytes).min(WEIGHT_MAX / BATCHES_MIN);
+        self.weight += weight;
+        Ticket { weight, generation: self.generation }
+    }
+
+    /// It has ended. True if those who are held up may go on.
+    pub fn leave(&mut self, ticket: &Ticket) -> bool {
+        self.has_moved = true;
+        if ticket.generation == self.generation {
+            self.weight -= ticket.weight;
+        }
+        !self.is_dense() && self.timer.take().is_some()
+    }
+
+    pub fn is_dense(&self) -> bool {
+        self.weight >= WEIGHT_MAX
+    }
+
+    /// May more be read? If not, the task is woken when patience ends.
+    pub fn admits(&mut self, context: &mut Context<'_>) -> bool {
+        while self.is_dense() {
+            self.has_moved &= self.timer.is_some();
+            let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(PATIENCE)));
+            if timer.as_mut().poll(context).is_pending() {
+                return false;
+            }
+            self.timer = None;
+            if !self.has_moved {
+                (self.weight, self.generation) = (0, self.generation + 1);
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn many_hold_others_up_only_while_some_of_them_end() {
+        let (mut throng, context) = (Throng::default(), &mut Context::from_waker(Waker::noop()));
+        let mut tickets: Vec<_> = (0..BATCHES_MIN).map(|_| throng.join(1, 1 << 30)).collect();
+        assert!(!throng.admits(context) && throng.leave(&tickets.remove(0)) && throng.admits(context));
+
+        tickets.extend((0..9).map(|_| throng.join(1000, 0)));
+        assert!(!throng.admits(context) && !throng.leave(&tickets.remove(0)));
+        for is_stuck in [false, true] {
+            tokio::time::sleep(2 * PATIENCE).await;
+            assert_eq!(throng.admits(context), is_stuck);
+        }
+        assert!(!tickets.iter().any(|ticket| throng.leave(ticket)));
+        assert_eq!(throng.weight, 0);
+    }
+}
