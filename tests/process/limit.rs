@@ -3,7 +3,7 @@
 //! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit; `scratch`, with
 //! writes that copy them; `leeway`, with those that make them; `promise`, where a replica has less room for them than its primary; `joining`, where a new
 //! node has less room than its share takes; `fairness`, where no write is the cause;
-//! `uses`, where another node goes on evicting.
+//! `uses`, where another node goes on evicting; `crowd`, with very many connections; `gaps`, with what is left of many values.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -15,7 +15,9 @@ use korum_tests::harness::{alone, wait};
 
 mod brim;
 mod copies;
+mod crowd;
 mod fairness;
+mod gaps;
 mod joining;
 mod leeway;
 mod promise;

@@ -8,7 +8,7 @@ use korum_tests::harness::resp::{Connection, request};
 use korum_tests::harness::{alone, wait};
 
 /// Sends these lines for each number, which stands for `#` in them.
-fn repeat(client: &mut Connection, lines: &[&str], numbers: Range<usize>) {
+pub fn repeat(client: &mut Connection, lines: &[&str], numbers: Range<usize>) {
     let command = |number: usize, line: &str| -> Vec<Vec<u8>> {
         line.replace('#', &number.to_string()).split(' ').map(Vec::from).collect()
     };
