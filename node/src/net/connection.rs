@@ -198,7 +198,7 @@ impl Connection {
                     (self, due) = seat.sit(self).await;
                 }
                 Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
-                Due::Look => due = if self.is_silent_for_too_long() { Due::End } else { Due::Read },
+                Due::Look => due = self.look(),
                 Due::ReadOn | Due::Run if self.place.client.is_killed() => return Ok(()),
                 Due::ReadOn | Due::Run => {
                     self.read_on();

@@ -155,6 +155,14 @@ impl Connection {
         read.map(|_| Heard::Closed)
     }
 
+    /// What is due to one that was woken at rest. It has not been silent if its request was only left unread (`throng`).
+    pub(super) fn look(&mut self) -> Due {
+        if !self.is_silent_for_too_long() {
+            return Due::Read;
+        }
+        if let Poll::Ready(due) = self.poll_request(Waker::noop()) { due } else { Due::End }
+    }
+
     /// It does not wait for its client any more.
     pub(super) fn rise(&self) {
         self.place.client.set_resting(false);
@@ -239,7 +247,7 @@ impl Connection {
     }
 
     /// Is the connection to be closed since its client has been silent for too long?
-    pub(super) fn is_silent_for_too_long(&self) -> bool {
+    fn is_silent_for_too_long(&self) -> bool {
         let silent = self.node.clock().now().since(self.place.client.last_used());
         self.silence_max().is_some_and(|longest| silent >= longest)
     }

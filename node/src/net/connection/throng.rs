@@ -21,8 +21,10 @@ const COMMAND_BYTES: usize = 2 << 10;
 const COPIES: usize = 4;
 /// Fewer batches hold nobody up, however large they are.
 const BATCHES_MIN: usize = 128;
-/// If none has ended for so long, they wait for a silent node or a slow command, which others need not.
+/// If too little has ended in this time, they wait for a silent node or for slow commands, which others need not.
 const PATIENCE: Duration = Duration::from_millis(20);
+/// So much is enough: 800 large batches in a second.
+const ENDED_MIN: usize = WEIGHT_MAX / 8;
 
 /// The batches of one worker that wait.
 #[derive(Default)]
@@ -32,8 +34,8 @@ pub(super) struct Throng {
     generation: u64,
     /// It runs while somebody is held up.
     timer: Option<Pin<Box<Sleep>>>,
-    /// One has ended since that was set.
-    has_moved: bool,
+    /// The weight of those that have ended since that was set.
+    ended: usize,
 }
 
 /// One of them.
@@ -53,7 +55,7 @@ impl Throng {
 
     /// It has ended. True if those who are held up may go on.
     pub fn leave(&mut self, ticket: &Ticket) -> bool {
-        self.has_moved = true;
+        self.ended = self.ended.saturating_add(ticket.weight);
         if ticket.generation == self.generation {
             self.weight -= ticket.weight;
         }
@@ -67,13 +69,15 @@ impl Throng {
     /// May more be read? If not, the task is woken when patience ends.
     pub fn admits(&mut self, context: &mut Context<'_>) -> bool {
         while self.is_dense() {
-            self.has_moved &= self.timer.is_some();
-            let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(PATIENCE)));
+            let timer = self.timer.get_or_insert_with(|| {
+                self.ended = 0;
+                Box::pin(tokio::time::sleep(PATIENCE))
+            });
             if timer.as_mut().poll(context).is_pending() {
                 return false;
             }
             self.timer = None;
-            if !self.has_moved {
+            if self.ended < ENDED_MIN {
                 (self.weight, self.generation) = (0, self.generation + 1);
             }
         }
@@ -88,14 +92,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn many_hold_others_up_only_while_some_of_them_end() {
+    async fn many_hold_others_up_only_while_they_end_quickly() {
         let (mut throng, context) = (Throng::default(), &mut Context::from_waker(Waker::noop()));
         let mut tickets: Vec<_> = (0..BATCHES_MIN).map(|_| throng.join(1, 1 << 30)).collect();
         assert!(!throng.admits(context) && throng.leave(&tickets.remove(0)) && throng.admits(context));
 
-        tickets.extend((0..9).map(|_| throng.join(1000, 0)));
-        assert!(!throng.admits(context) && !throng.leave(&tickets.remove(0)));
-        for is_stuck in [false, true] {
+        tickets.extend((0..64).map(|_| throng.join(1000, 0)));
+        assert!(!throng.admits(context));
+        for (ended, is_stuck) in [(16, false), (15, true)] {
+            assert!(!tickets.drain(..ended).any(|ticket| throng.leave(&ticket)));
             tokio::time::sleep(2 * PATIENCE).await;
             assert_eq!(throng.admits(context), is_stuck);
         }
