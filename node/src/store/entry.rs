@@ -1,9 +1,8 @@
 //! One key with its value, deadline and access mark, in as little memory as is simple.
 //!
-//! For: the packed form of an entry, reading it ([`EntryRef`]) and writing it (`Draft`): one topic, since both
-//! know every byte of that form.
-//! Not here: where it lies (`arena`), the bytes of its value (`inline`), what is too long for it (`wide`), accounts over
-//! entries (`segment`).
+//! For: the packed form of an entry, reading it ([`EntryRef`]), and changing its marks.
+//! Not here: writing one (`draft`), where it lies (`arena`), the bytes of its value (`inline`), what is too long for it
+//! (`wide`), accounts over entries (`segment`).
 //!
 //! ```text
 //! flags 1 | access 3 | heat 1 | key length 1 or 2 | value length 1 or 2 | [deadline 6] | key | value
@@ -11,10 +10,13 @@
 //! so a key of 16 bytes with a value of 64 takes 87 bytes, and a deadline 6 more. A value that is neither a short string
 //! nor a small collection is elsewhere, and its number stands in its place.
 
+mod draft;
+
 use std::ops::Range;
 
 use bytes::Bytes;
 
+pub(super) use self::draft::{Draft, likely_len};
 use super::collection::Collection;
 use super::equal::are_equal;
 use super::evict::Heat;
@@ -23,13 +25,7 @@ use super::hash::Hash;
 use super::inline::{BYTES, Inline};
 use super::value::{StringValue, Value, ValueRef};
 use super::wide::{Far, Wide, WideValues};
-use super::workbench;
 
-/// Longest entry with its value, bytes: above this the share of the header that a wide one costs is small,
-/// and copying a whole entry to change it is not.
-const PACKED_BYTES_MAX: usize = 512;
-/// Longest key in a packed entry, bytes.
-const KEY_BYTES_MAX: usize = 384;
 const ACCESS: usize = 1;
 const HEAT: usize = 4;
 const LENGTHS: usize = 5;
@@ -88,11 +84,6 @@ fn any_layout(entry: &[u8]) -> Layout {
     let (key_len, value_len) = (length(flags & LONG_KEY != 0), length(flags & LONG_VALUE != 0));
     let key = at + if flags & DEADLINE != 0 { DEADLINE_BYTES } else { 0 };
     Layout { key, value: key + key_len, end: key + key_len + value_len }
-}
-
-fn head_len(key_len: usize, value_len: usize, has_deadline: bool) -> usize {
-    let length = |len: usize| 1 + usize::from(len > usize::from(u8::MAX));
-    LENGTHS + length(key_len) + length(value_len) + if has_deadline { DEADLINE_BYTES } else { 0 }
 }
 
 fn read_deadline(bytes: &[u8]) -> u64 {
@@ -411,213 +402,6 @@ pub(super) fn set_deadline(entry: &mut [u8], deadline_ms: Option<u64>) -> bool {
         put_deadline(entry, deadline_ms);
     }
     is_possible
-}
-
-/// What an entry is to hold.
-pub(super) enum Content<'a> {
-    /// What lies in the entry.
-    Packed(Inline<'a>),
-    /// Anything.
-    Wide(Value),
-}
-
-/// About what an entry takes in an arena, bytes; `None`: a value that is taken to be kept elsewhere.
-pub(super) fn likely_len(key: &[u8], value: Option<ValueRef<'_>>, deadline_ms: Option<u64>) -> usize {
-    let value_len = value.and_then(|value| short(key, value, deadline_ms)).map_or(NUMBER_BYTES, Inline::len);
-    let key_len = if key.len() > KEY_BYTES_MAX { 0 } else { key.len() };
-    head_len(key_len, value_len, deadline_ms.is_some()) + key_len + value_len
-}
-
-/// An entry that is to be written.
-pub(super) struct Draft<'a> {
-    pub(super) key: &'a [u8],
-    pub(super) content: Content<'a>,
-    /// Unix ms.
-    pub(super) deadline_ms: Option<u64>,
-    pub(super) access: u32,
-    pub(super) heat: Heat,
-    pub(super) was_used: bool,
-    /// It was changed, and may be again: it gets some room beside it.
-    pub(super) is_roomy: bool,
-}
-
-impl<'a> Draft<'a> {
-    fn new(key: &'a [u8], content: Content<'a>, deadline_ms: Option<u64>, access: u32) -> Self {
-        Self { key, content, deadline_ms, access, heat: Heat::default(), was_used: false, is_roomy: false }
-    }
-
-    /// Copies `value`, straight to its place if it is short.
-    #[inline(always)]
-    pub(super) fn of(key: &'a [u8], value: ValueRef<'a>, deadline_ms: Option<u64>, access: u32) -> Self {
-        let content = match short(key, value, deadline_ms) {
-            Some(short) => Content::Packed(short),
-            None => Content::Wide(value.to_value()),
-        };
-        Self::new(key, content, deadline_ms, access)
-    }
-
-    /// Takes `value` as it is.
-    pub(super) fn wide(key: &'a [u8], value: Value, deadline_ms: Option<u64>, access: u32) -> Self {
-        Self::new(key, Content::Wide(value), deadline_ms, access)
-    }
-
-    /// Makes a draft of `value`, which is packed if it is short and taken as it is if not.
-    pub(super) fn with<R>(
-        key: &[u8],
-        value: Value,
-        deadline_ms: Option<u64>,
-        access: u32,
-        write: impl FnOnce(Draft<'_>) -> R,
-    ) -> R {
-        match short(key, value.as_ref(), deadline_ms) {
-            Some(short) => write(Draft::new(key, Content::Packed(short), deadline_ms, access)),
-            None => write(Draft::wide(key, value, deadline_ms, access)),
-        }
-    }
-
-    /// The same for one that the workbench has lent.
-    pub(super) fn with_lent(
-        key: &[u8],
-        value: Value,
-        deadline_ms: Option<u64>,
-        access: u32,
-        write: impl FnOnce(Draft<'_>),
-    ) {
-        let Some(short) = short(key, value.as_ref(), deadline_ms) else {
-            return write(Draft::wide(key, workbench::keep(value), deadline_ms, access));
-        };
-        write(Draft::new(key, Content::Packed(short), deadline_ms, access));
-        workbench::put_back(value);
-    }
-
-    /// Keeps the value elsewhere whatever it is.
-    pub(super) fn widened(self) -> Self {
-        let content = match self.content {
-            Content::Packed(short) => Content::Wide(short.value().to_value()),
-            wide => wide,
-        };
-        Self { content, ..self }
-    }
-
-    /// The earliest deadline of the key and its fields, Unix ms; `u64::MAX` if there is none.
-    pub(super) fn first_due(&self) -> u64 {
-        let field = match &self.content {
-            Content::Wide(Value::Hash(hash)) => hash.view().next_deadline(),
-            _ => None,
-        };
-        field.into_iter().chain(self.deadline_ms).min().unwrap_or(u64::MAX)
-    }
-
-    fn is_far(&self) -> bool {
-        self.key.len() > KEY_BYTES_MAX || self.deadline_ms.is_some_and(|deadline| deadline >= DEADLINE_NONE)
-    }
-
-    fn lens(&self) -> (usize, usize) {
-        match &self.content {
-            Content::Packed(short) if self.is_roomy => (self.key.len(), short.len() + short.spare()),
-            Content::Packed(short) => (self.key.len(), short.len()),
-            Content::Wide(_) if self.is_far() => (0, NUMBER_BYTES),
-            Content::Wide(_) => (self.key.len(), NUMBER_BYTES),
-        }
-    }
-
-    fn has_deadline(&self) -> bool {
-        self.deadline_ms.is_some() && !self.is_far()
-    }
-
-    /// Bytes that it takes in an arena.
-    pub(super) fn packed_len(&self) -> usize {
-        let (key, value) = self.lens();
-        head_len(key, value, self.has_deadline()) + key + value
-    }
-
-    /// Writes it into `entry`, which has exactly its length, and into `wide`.
-    pub(super) fn write(self, entry: &mut [u8], wide: &mut WideValues) {
-        let ((key_len, value_len), has_deadline) = (self.lens(), self.has_deadline());
-        let is_far = self.is_far();
-        let kind = match &self.content {
-            Content::Packed(short) => short.kind(),
-            Content::Wide(_) if is_far => KIND_FAR,
-            Content::Wide(_) => KIND_WIDE,
-        };
-        let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let is_long = |len| len > usize::from(u8::MAX);
-        entry[0] = kind << KIND_SHIFT
-            | flag(has_deadline, DEADLINE)
-            | flag(is_long(key_len), LONG_KEY)
-            | flag(is_long(value_len), LONG_VALUE)
-            | flag(self.was_used, USED);
-        set_access(entry, self.access);
-        entry[HEAT] = self.heat.0;
-        let mut at = LENGTHS;
-        for len in [key_len, value_len] {
-            entry[at] = len as u8;
-            at += 1;
-            if is_long(len) {
-                entry[at] = (len >> 8) as u8;
-                at += 1;
-            }
-        }
-        if has_deadline {
-            write_deadline(&mut entry[at..], self.deadline_ms);
-            at += DEADLINE_BYTES;
-        }
-        if !is_far {
-            entry[at..at + key_len].copy_from_slice(self.key);
-            at += key_len;
-        }
-        let place = &mut entry[at..];
-        match self.content {
-            Content::Packed(short) => short.write(place),
-            Content::Wide(value) => {
-                let kept = if is_far {
-                    Wide::Far(Box::new(Far { key: self.key.into(), deadline_ms: self.deadline_ms, value }))
-                } else {
-                    Wide::Value(value)
-                };
-                place.copy_from_slice(&wide.insert(kept).to_le_bytes());
-            }
-        }
-    }
-
-    /// Overwrites an entry of the same key where the new content has room in the old place; what was there is
-    /// returned if it was kept elsewhere. Else nothing is done, and it is given back.
-    #[inline(always)]
-    pub(super) fn overwrite(self, entry: &mut [u8], wide: &mut WideValues) -> Result<Option<Value>, Self> {
-        let kind = entry[0] >> KIND_SHIFT;
-        if kind == KIND_FAR || self.is_far() || !has_room_for(entry, self.deadline_ms) {
-            return Err(self);
-        }
-        let at = layout(entry);
-        let old = match self.content {
-            Content::Packed(short) if kind < KIND_WIDE && short.fits(at.end - at.value) => {
-                entry[0] = short.kind() << KIND_SHIFT | entry[0] & (DEADLINE | LONG_KEY | LONG_VALUE | USED);
-                short.write(&mut entry[at.value..at.end]);
-                None
-            }
-            Content::Wide(value) if kind == KIND_WIDE => {
-                let number = entry[at.value..at.end].try_into().map_or(u32::MAX, u32::from_le_bytes);
-                Some(wide.change(number, |wide| std::mem::replace(wide.value_mut(), value)))
-            }
-            _ => return Err(self),
-        };
-        entry[0] |= if self.was_used { USED } else { 0 };
-        set_access(entry, self.access);
-        put_deadline(entry, self.deadline_ms);
-        Ok(old)
-    }
-}
-
-/// The value, if an entry with it fits into the packed form.
-#[inline(always)]
-fn short<'a>(key: &[u8], value: ValueRef<'a>, deadline_ms: Option<u64>) -> Option<Inline<'a>> {
-    let short = Inline::of(value)?;
-    let value_len = short.len();
-    let fits = key.len() <= KEY_BYTES_MAX
-        && value_len <= PACKED_BYTES_MAX
-        && deadline_ms.is_none_or(|deadline| deadline < DEADLINE_NONE)
-        && head_len(key.len(), value_len, deadline_ms.is_some()) + key.len() + value_len <= PACKED_BYTES_MAX;
-    fits.then_some(short)
 }
 
 /// An entry that was taken out: all but its key.

@@ -1,7 +1,8 @@
 //! A segment: the entries whose positions share their top bits, as a small log with an index.
 //!
-//! For: finding, writing and removing entries of one segment, clearing dead ones away, splitting it in two.
-//! Not here: which segments there are (`table`), the bytes of an entry (`entry`).
+//! For: finding, writing and removing entries of one segment.
+//! Not here: clearing dead ones away (`compact`), splitting it in two (`split`), what eviction does (`pass`),
+//! which segments there are (`table`), the bytes of an entry (`entry`).
 //!
 //! ```text
 //! index (hash -> offset)  -->  arena: entry, entry, dead, entry …  -->  wide values
@@ -9,16 +10,18 @@
 //! Entries stand in the order in which they were written, the oldest first. One that is removed or written anew stays as
 //! a dead one until an eighth of the arena is dead; then the others move together, in their order.
 
+mod compact;
+mod pass;
+mod split;
+
 use std::ops::Range;
 
 use super::agenda::NEVER;
 use super::arena::Arena;
 use super::entry::{self, Draft, EntryRef, Outline, Taken};
-use super::evict::Heat;
 use super::gather::Mover;
 use super::index::{Index, REFERENCES_MAX, Reference};
 use super::keyspace::{Seen, seconds};
-use super::moves::Moves;
 use super::near;
 use super::position::HashPosition;
 use super::value::{StringRef, Value, ValueRef};
@@ -42,10 +45,6 @@ const PACKED_ARENA_MAX: usize = 1 << 29;
 pub const SHORT_STRING_MAX: usize = 1 << 10;
 /// What is asked for of an entry, bytes: a key of 16 bytes with a value of 64 takes 87.
 const FETCHED_BYTES: usize = 88;
-/// What a pass asks for at once, bytes: about the longest entry, and fewer lines than a core has under way.
-const AHEAD_BYTES: usize = 512;
-/// So many dead bytes are not worth moving anything.
-const DEAD_BYTES_MIN: usize = 256;
 
 /// What finding an entry needs stands in the first line of a cache: the index and the arena's first chunk.
 #[derive(Debug)]
@@ -118,27 +117,6 @@ impl Segment {
         self.index.heap_bytes()
     }
 
-    /// Whether it is to be split before an entry of `more` bytes is written anew.
-    pub(super) fn is_full(&self, more: usize) -> bool {
-        self.living_bytes() + more > SEGMENT_BYTES_MAX && self.depth < DEPTH_MAX
-    }
-
-    /// Whether it is to be split before a new entry of `more` bytes, with this hash, is written.
-    ///
-    /// All segments of a node grow alike, and clients would wait if all split at once. So the hash draws lots, which makes
-    /// every point from half full to full equally likely.
-    pub(super) fn is_ripe(&self, more: usize, hash: u64) -> bool {
-        let (len, bytes) = (self.len(), self.living_bytes());
-        if len < SEGMENT_ENTRIES_MAX / 2 && bytes < SEGMENT_BYTES_MAX / 2 {
-            return false;
-        }
-        let fitting =
-            SEGMENT_ENTRIES_MAX.saturating_sub(len).min(SEGMENT_BYTES_MAX.saturating_sub(bytes) / more);
-        // What room was reserved for comes without a split.
-        let is_drawn = !self.arena.expects_more() && (hash as u32).is_multiple_of(fitting as u32 + 1);
-        (fitting == 0 || is_drawn) && self.depth < DEPTH_MAX
-    }
-
     /// The entry that begins at this offset of the arena.
     #[inline]
     pub(super) fn at(&self, offset: usize) -> EntryRef<'_> {
@@ -204,13 +182,6 @@ impl Segment {
     pub(super) fn fetch_end(&self) {
         near::fetch(self.arena.end(), FETCHED_BYTES);
         self.wide.fetch_free();
-    }
-
-    /// Asks for what a [pass](Self::pass) begins with: so many bytes at most of each allocation.
-    pub(super) fn fetch_front(&self, most: usize) {
-        self.arena.fetch_front(most);
-        self.wide.fetch_front(most);
-        self.index.fetch_front(most);
     }
 
     /// All entries, with their places in the arena.
@@ -361,175 +332,6 @@ impl Segment {
         entry::bury(self.arena.at_mut(offset));
         self.dead += len as u32;
         number.and_then(|number| self.wide.remove(number)).map(|wide| wide.into_value())
-    }
-
-    /// Moves the living entries together when much is dead.
-    fn tidy(&mut self) {
-        let dead = self.dead as usize;
-        if dead > DEAD_BYTES_MIN.max(self.arena.used() / 8) || self.wide.is_sparse() || self.index.is_empty()
-        {
-            self.compact();
-        }
-    }
-
-    fn compact(&mut self) {
-        if self.index.is_empty() {
-            (self.arena, self.wide, self.dead) = (Arena::default(), WideValues::default(), 0);
-            return;
-        }
-        if self.wide.is_sparse() {
-            self.renumber();
-        }
-        let (mut at, mut end, mut moves) = (0, 0, Moves::default());
-        while let Some(offset) = self.arena.next(at) {
-            let (room, mut run) = (self.arena.room(end), 0);
-            let rest = self.arena.rest_of_chunk(offset);
-            while let Some(entry) = EntryRef::first_of(&rest[run..], &self.wide).filter(|it| !it.is_dead())
-                && let longer = run + entry.packed_len()
-                && (run == 0 || longer <= room)
-            {
-                run = longer;
-            }
-            if run == 0 {
-                at = offset + self.at(offset).packed_len();
-            } else {
-                at = offset + run;
-                moves.add(offset..at, self.arena.slide(offset..at, &mut end));
-            }
-        }
-        self.arena.truncate(end, self.living_bytes());
-        self.dead = 0;
-        self.index.redirect(moves.redirection());
-    }
-
-    /// Keeps the values beside the arena close together.
-    fn renumber(&mut self) {
-        let mut wide = WideValues::default();
-        let places: Vec<usize> = self.living().map(|(place, _)| place.start).collect();
-        for offset in places {
-            if let Some(kept) = self.at(offset).wide_number().and_then(|number| self.wide.remove(number)) {
-                entry::set_number(self.arena.at_mut(offset), wide.insert(kept));
-            }
-        }
-        self.wide = wide;
-    }
-
-    /// Takes an entry of another segment over.
-    fn adopt(&mut self, seed: u64, hash: u64, source: &mut Segment, offset: usize) {
-        let entry = source.at(offset);
-        let (number, bytes) = (entry.wide_number(), entry.packed());
-        self.horizon = self.horizon.min(entry.first_due());
-        let (moved, place) = self.arena.push(bytes.len());
-        place.copy_from_slice(bytes);
-        if let Some(kept) = number.and_then(|number| source.wide.remove(number)) {
-            entry::set_number(place, self.wide.insert(kept));
-        }
-        self.index.insert(hash, Reference::new(moved), hashes(seed, &self.arena, &self.wide));
-    }
-
-    /// The offset before which no entry can have a deadline, and how many were looked at to find it. Where only keys with
-    /// one are evicted, the others gather at the front.
-    pub(super) fn skip_lasting(&mut self) -> (usize, usize) {
-        let (mut end, mut looked) = (self.arena.bookmark(), 0);
-        while let Some(offset) = self.arena.next(end)
-            && let entry = self.at(offset)
-            && (entry.is_dead() || entry.is_lasting())
-        {
-            (end, looked) = (offset + entry.packed_len(), looked + 1);
-            self.arena.set_bookmark(end);
-        }
-        (end, looked)
-    }
-
-    /// The bucket of an entry at a position.
-    pub(super) fn bucket_at(&self, seed: u64, position: HashPosition) -> Option<usize> {
-        let is_there =
-            |reference: Reference| HashPosition::of(seed, self.at(reference.offset()).key()) == position;
-        self.index.find(position.table_hash(), is_there)
-    }
-
-    /// Gives heat and access mark to the entry at a position, if there is one.
-    pub(super) fn set_heat(&mut self, seed: u64, position: HashPosition, heat: Heat, access: u32) {
-        if let Some(bucket) = self.bucket_at(seed, position) {
-            let entry = self.arena.at_mut(self.reference(bucket).offset());
-            entry::set_heat(entry, heat);
-            entry::set_access(entry, access);
-        }
-    }
-
-    /// Shows the entries `from` an offset on with their offsets, the oldest first, and gives each the heat that is returned for it.
-    #[inline]
-    pub(super) fn pass(
-        &mut self,
-        from: usize,
-        mut heat_of: impl FnMut(usize, EntryRef<'_>, Outline<'_>) -> Heat,
-    ) {
-        if from == 0 {
-            self.fetch_front(usize::MAX);
-        }
-        let mut end = from;
-        while let Some(start) = self.arena.next(end) {
-            let (ahead, mut fetched, mut at) = (self.arena.next_chunk(start), 0, 0);
-            let chunk = self.arena.rest_of_chunk(start);
-            while let Some(entry) = EntryRef::first_of(&chunk[at..], &self.wide) {
-                if entry.is_dead() {
-                    at += entry.packed_len();
-                    continue;
-                }
-                let outline = entry.outline();
-                let (len, heat) = (outline.packed_len, heat_of(start + at, entry, outline));
-                entry::set_heat(&mut chunk[at..], heat);
-                at += len;
-                // The next chunk comes at the pace at which this one is read.
-                if let Some(ahead) = ahead.filter(|_| at > fetched) {
-                    near::fetch(ahead.wrapping_add(fetched), AHEAD_BYTES);
-                    fetched += AHEAD_BYTES;
-                }
-            }
-            end = start + at;
-        }
-    }
-
-    /// Moves the living entries together if what is dead is more than a `part` of all that they take; their bytes if so.
-    pub(super) fn compact_dead(&mut self, part: usize) -> usize {
-        if part * self.dead as usize <= self.entry_bytes() {
-            return 0;
-        }
-        self.compact();
-        self.living_bytes()
-    }
-
-    /// Splits it by the bit of positions behind `depth - 1` bits.
-    pub(super) fn split(mut self, seed: u64, depth: u32) -> [Self; 2] {
-        self.fetch_entries();
-        let all: Vec<(usize, HashPosition)> =
-            self.living().map(|(place, entry)| (place.start, HashPosition::of(seed, entry.key()))).collect();
-        let (mut lens, mut bytes) = ([0; 2], [0; 2]);
-        for &(offset, position) in &all {
-            let side = position.prefix(depth) & 1;
-            lens[side] += 1;
-            bytes[side] += self.at(offset).packed_len();
-        }
-        let mut halves = [0, 1].map(|side| {
-            let mut half = Self::new(depth);
-            half.reserve(lens[side], bytes[side]);
-            half
-        });
-        for (offset, position) in all {
-            let hash = position.table_hash();
-            halves[position.prefix(depth) & 1].adopt(seed, hash, &mut self, offset);
-        }
-        self.arena.hand_on();
-        halves
-    }
-
-    /// Takes all entries of its neighbour over.
-    pub(super) fn absorb(&mut self, seed: u64, mut neighbour: Self) {
-        let offsets: Vec<usize> = neighbour.living().map(|(place, _)| place.start).collect();
-        for offset in offsets {
-            let hash = hash_of(seed, neighbour.at(offset));
-            self.adopt(seed, hash, &mut neighbour, offset);
-        }
     }
 
     /// Moves allocations that are scattered.

@@ -1,0 +1,252 @@
+//! Reading a sorted set.
+//!
+//! For: all that can be asked of one, whichever form it has and wherever it lies.
+//! Not here: its forms, and changing it (`sorted_set`).
+
+use super::{Form, Pair, SortedSet, Table, packed_upwards, plain, score_of};
+use crate::store::collection::{Collection, Scan};
+use crate::store::equal::are_equal;
+use crate::store::item::Item;
+use crate::store::packed::PackedRef;
+use crate::store::score::Score;
+use crate::store::value::ValueRef;
+
+/// A sorted set, borrowed: from its owner, or from the entry in which it lies.
+#[derive(Clone, Copy, Debug)]
+pub struct SortedSetRef<'a>(FormRef<'a>);
+
+#[derive(Clone, Copy, Debug)]
+enum FormRef<'a> {
+    Packed(PackedRef<'a>),
+    Table(&'a Table),
+}
+
+impl<'a> From<PackedRef<'a>> for SortedSetRef<'a> {
+    /// Of the items that [`SortedSetRef::packed`] gives.
+    fn from(items: PackedRef<'a>) -> Self {
+        Self(FormRef::Packed(items))
+    }
+}
+
+impl<'a> SortedSetRef<'a> {
+    pub(in crate::store) fn is_shared(self) -> bool {
+        matches!(self.0, FormRef::Table(table) if table.members.is_shared())
+    }
+
+    /// Its items, if it is nothing but them: member, score, member, score … in order.
+    #[must_use]
+    pub fn packed(self) -> Option<PackedRef<'a>> {
+        self.forms().0
+    }
+
+    /// An owned copy; what a table holds is shared until one of the two changes it.
+    #[must_use]
+    pub fn to_sorted_set(self) -> SortedSet {
+        SortedSet(match self.0 {
+            FormRef::Packed(packed) => Form::Packed(packed.to_packed()),
+            FormRef::Table(table) => Form::Table(Box::new(table.clone())),
+        })
+    }
+
+    /// How it is kept, as a number for [`SortedSet::in_form`].
+    #[must_use]
+    pub fn form(self) -> u8 {
+        self.is_table().into()
+    }
+
+    /// Number of members.
+    #[must_use]
+    pub fn len(self) -> usize {
+        match self.0 {
+            FormRef::Packed(packed) => packed.len() / 2,
+            FormRef::Table(table) => table.members.len(),
+        }
+    }
+
+    /// No members.
+    #[must_use]
+    pub fn is_empty(self) -> bool {
+        self.len() == 0
+    }
+
+    /// The score of a member.
+    #[must_use]
+    pub fn score(self, member: &[u8]) -> Option<Score> {
+        match self.0 {
+            FormRef::Packed(packed) => {
+                packed_upwards(packed, 0).find(|(found, _)| are_equal(found, member)).map(|(_, score)| score)
+            }
+            FormRef::Table(table) => table.find(member).map(|(_, score)| score),
+        }
+    }
+
+    /// The score of the first member.
+    pub(in crate::store) fn lowest(self) -> Option<Score> {
+        match self.0 {
+            FormRef::Packed(packed) => packed.get(1).map(score_of),
+            FormRef::Table(table) => table.ranks.lowest(),
+        }
+    }
+
+    /// The place of a member in the order.
+    #[must_use]
+    pub fn rank(self, member: &[u8]) -> Option<usize> {
+        match self.0 {
+            FormRef::Packed(packed) => packed.position(member, 2),
+            FormRef::Table(table) => {
+                let (_, score) = table.find(member)?;
+                Some(table.ranks.partition_point(|ranked| table.is_before(ranked, score, member)))
+            }
+        }
+    }
+
+    /// How many members come before the first one whose score makes `is_before` false.
+    #[must_use]
+    pub fn count_by_score(self, mut is_before: impl FnMut(Score) -> bool) -> usize {
+        match self.0 {
+            FormRef::Packed(packed) => {
+                packed_upwards(packed, 0).take_while(|(_, score)| is_before(*score)).count()
+            }
+            FormRef::Table(table) => table.ranks.partition_point(|ranked| is_before(ranked.score)),
+        }
+    }
+
+    /// How many members come before the first one whose name makes `is_before` false, where all scores are equal.
+    #[must_use]
+    pub fn count_by_name(self, mut is_before: impl FnMut(&[u8]) -> bool) -> usize {
+        match self.0 {
+            FormRef::Packed(packed) => {
+                packed_upwards(packed, 0).take_while(|(member, _)| is_before(member)).count()
+            }
+            FormRef::Table(table) => table.ranks.partition_point(|ranked| {
+                table.pair(ranked.item).is_some_and(|(member, _)| is_before(member))
+            }),
+        }
+    }
+
+    /// The members from `rank` on, lowest scores first; long ones are held.
+    pub fn upwards(self, rank: usize) -> impl Iterator<Item = (Item<'a>, Score)> {
+        let (packed, table) = self.forms();
+        let pairs = packed.map(|packed| packed_upwards(packed, rank));
+        let others = table.map(|table| table.ranks.upwards(rank).filter_map(move |item| table.item(item)));
+        pairs.into_iter().flatten().map(plain).chain(others.into_iter().flatten())
+    }
+
+    /// The members from `rank` on, highest scores first; none if there is no such rank.
+    pub fn downwards(self, rank: usize) -> impl Iterator<Item = (Item<'a>, Score)> {
+        let (packed, table) = self.forms();
+        let pairs = packed.filter(|packed| rank < packed.len() / 2).map(|packed| {
+            let mut items = packed.iter().rev().skip(packed.len() - 2 * (rank + 1));
+            std::iter::from_fn(move || {
+                let score = score_of(items.next()?);
+                Some((items.next()?, score))
+            })
+        });
+        let others = table.map(|table| table.ranks.downwards(rank).filter_map(move |item| table.item(item)));
+        pairs.into_iter().flatten().map(plain).chain(others.into_iter().flatten())
+    }
+
+    fn forms(self) -> (Option<PackedRef<'a>>, Option<&'a Table>) {
+        match self.0 {
+            FormRef::Packed(packed) => (Some(packed), None),
+            FormRef::Table(table) => (None, Some(table)),
+        }
+    }
+
+    /// The member with this index in the set's own order, which is not that of scores.
+    #[must_use]
+    pub fn nth(self, index: usize) -> Option<Pair<'a>> {
+        match self.0 {
+            FormRef::Packed(packed) => packed.get(2 * index).zip(packed.get(2 * index + 1).map(score_of)),
+            FormRef::Table(table) => table.pair(u32::try_from(index).ok()?),
+        }
+    }
+
+    /// The same; a long member is held.
+    #[must_use]
+    pub fn item(self, index: usize) -> Option<(Item<'a>, Score)> {
+        match self.0 {
+            FormRef::Packed(_) => self.nth(index).map(plain),
+            FormRef::Table(table) => table.item(u32::try_from(index).ok()?),
+        }
+    }
+
+    /// The index of a member of a table in the set's own order.
+    #[must_use]
+    pub fn index_of(self, member: &[u8]) -> Option<usize> {
+        if let FormRef::Table(table) = &self.0 { table.members.find(member) } else { None }
+    }
+
+    /// Whether it is not packed (any more).
+    #[must_use]
+    pub fn is_table(self) -> bool {
+        matches!(self.0, FormRef::Table(_))
+    }
+
+    /// All members in the set's own order, which is not that of scores.
+    pub fn iter(self) -> impl Iterator<Item = Pair<'a>> {
+        let (packed, table) = self.forms();
+        let pairs = packed.map(|packed| packed_upwards(packed, 0));
+        let entries = table.into_iter().flat_map(|table| table.members.iter());
+        let entries = entries.map(|(member, score)| (&member[..], *score));
+        pairs.into_iter().flatten().chain(entries)
+    }
+
+    /// The next members of a walk, by their indexes; see [`Scan::downwards`]. A packed set is walked in one step.
+    #[must_use]
+    pub fn scan(self, cursor: u64, count: usize) -> Scan {
+        match self.0 {
+            FormRef::Packed(_) => Scan::whole(self.len()),
+            FormRef::Table(table) => Scan::downwards(table.members.len(), cursor, count),
+        }
+    }
+
+    /// Bytes of all members, or somewhat more.
+    #[must_use]
+    pub fn item_bytes(self) -> usize {
+        match self.0 {
+            FormRef::Packed(packed) => packed.bytes().len(),
+            FormRef::Table(table) => table.texts.lengths,
+        }
+    }
+
+    /// What `OBJECT ENCODING` answers.
+    #[must_use]
+    pub fn encoding(self) -> &'static str {
+        match self.0 {
+            FormRef::Packed(_) => "listpack",
+            FormRef::Table(_) => "skiplist",
+        }
+    }
+}
+
+impl Collection for SortedSet {
+    type Ref<'a> = SortedSetRef<'a>;
+
+    fn of(value: ValueRef<'_>) -> Option<SortedSetRef<'_>> {
+        if let ValueRef::SortedSet(set) = value { Some(set) } else { None }
+    }
+
+    fn view(&self) -> SortedSetRef<'_> {
+        SortedSetRef(match &self.0 {
+            Form::Packed(packed) => FormRef::Packed(packed.as_ref()),
+            Form::Table(table) => FormRef::Table(table),
+        })
+    }
+
+    fn count(found: SortedSetRef<'_>) -> usize {
+        found.len()
+    }
+
+    fn shared(found: SortedSetRef<'_>) -> Option<Self> {
+        Some(found.to_sorted_set())
+    }
+}
+
+impl PartialEq for SortedSetRef<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.iter().all(|(member, score)| other.score(member) == Some(score))
+    }
+}
+
+impl Eq for SortedSetRef<'_> {}
