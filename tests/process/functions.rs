@@ -155,3 +155,17 @@ fn a_node_that_stood_still_does_not_run_what_was_replaced() {
         }
     });
 }
+
+#[test]
+fn a_library_that_is_loaded_again_and_again_is_kept_once() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let mut client = cluster.client(0);
+    let code = "#!lua name=fat\nlocal kept = {}\nfor i = 1, 4000 do kept[i] = i end\n\
+        redis.register_function('kib', function() collectgarbage() return collectgarbage('count') + kept[1] end)";
+    let kib = [(); 40].map(|()| {
+        client.call_bytes(&[b"FUNCTION", b"LOAD", b"REPLACE", code.as_bytes()]).expect("LOAD");
+        client.call("FCALL kib 0").expect("FCALL")
+    });
+    assert!(kib.iter().all(|kib| matches!(kib, Reply::Integer(..1000))), "{kib:?}");
+}

@@ -105,7 +105,7 @@ pub fn answer_peer(args: &Args<'_>, scripts: &Scripts, reply: &mut ReplyWriter<'
             (3..args.len()).for_each(|at| reply.integer(i64::from(known(at))));
         }
         (Some(b"LOAD"), Some(source)) => {
-            scripts.keep(digest(source), source);
+            scripts.load(digest(source), source);
             reply.ok();
         }
         (Some(b"FLUSH"), None) => {

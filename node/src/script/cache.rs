@@ -5,7 +5,7 @@
 //! functions there are (`functions`).
 
 use std::cell::RefCell;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
@@ -193,6 +193,8 @@ struct Kept {
     sources: Sources,
     /// In the order in which they came.
     order: VecDeque<Digest>,
+    /// Those that came by `SCRIPT LOAD`, or were fetched for an `EVALSHA`.
+    loaded: HashSet<Digest, RandomState>,
     bytes: usize,
     /// About how many they may take.
     room_bytes: usize,
@@ -200,18 +202,31 @@ struct Kept {
 
 impl Kept {
     fn within(room_bytes: usize) -> Self {
-        Self { sources: HashMap::default(), order: VecDeque::new(), bytes: 0, room_bytes }
+        Self {
+            sources: HashMap::default(),
+            order: VecDeque::new(),
+            loaded: HashSet::default(),
+            bytes: 0,
+            room_bytes,
+        }
     }
 
-    /// Forgets the oldest for which there is no room, but never the last.
+    /// Forgets the oldest for which there is no room, but never the newest. Loaded ones go last while they are the fewer:
+    /// their clients may not have the source at hand.
     fn shrink(&mut self, threads: &[OfThread]) {
-        let before = self.order.len();
-        while self.order.len() > 1
-            && (self.bytes + self.order.len() * BESIDE_BYTES > self.room_bytes || self.order.len() > KEPT_MAX)
+        let (before, Some(newest)) = (self.order.len(), self.order.pop_back()) else { return };
+        while (self.bytes + self.sources.len() * BESIDE_BYTES > self.room_bytes
+            || self.sources.len() > KEPT_MAX)
             && let Some(oldest) = self.order.pop_front()
         {
-            self.bytes -= self.sources.remove(&oldest).map_or(0, |source| source.len());
+            if self.loaded.contains(&oldest) && 2 * self.loaded.len() <= self.order.len() {
+                self.order.push_back(oldest);
+            } else {
+                self.loaded.remove(&oldest);
+                self.bytes -= self.sources.remove(&oldest).map_or(0, |source| source.len());
+            }
         }
+        self.order.push_back(newest);
         if self.order.len() < before {
             forget_used(threads);
         }
@@ -276,6 +291,15 @@ impl Scripts {
         kept.sources.insert(digest, Bytes::copy_from_slice(source));
         kept.order.push_back(digest);
         kept.shrink(&self.threads);
+    }
+
+    /// The same for one that is to be called by its digest.
+    pub fn load(&self, digest: Digest, source: &[u8]) {
+        self.keep(digest, source);
+        let mut kept = lock(&self.kept);
+        if kept.sources.contains_key(&digest) {
+            kept.loaded.insert(digest);
+        }
     }
 
     /// From now on they take about so many bytes at most.
@@ -431,6 +455,16 @@ mod tests {
         assert!(!scripts.knows(&[4; 20]) && scripts.knows(&[5; 20]));
         scripts.set_room(0);
         assert!(scripts.sizes().0 == 1 && scripts.knows(&[19; 20]), "the last one may be about to run");
+    }
+
+    #[test]
+    fn a_loaded_one_outlasts_those_that_came_with_their_calls() {
+        let (scripts, large) = (Scripts::default(), vec![b' '; SCRIPT_BYTES_MAX]);
+        scripts.load([0; 20], &large);
+        (1..40).for_each(|number| scripts.keep([number; 20], &large));
+        assert!(scripts.knows(&[0; 20]) && !scripts.knows(&[1; 20]));
+        (40..80).for_each(|number| scripts.load([number; 20], &large));
+        assert_eq!((scripts.knows(&[0; 20]), scripts.sizes().0), (false, 15));
     }
 
     #[test]

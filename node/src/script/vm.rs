@@ -41,7 +41,7 @@ const MEMORY_KEPT_ASIDE: usize = 4 << 20;
 const COMPILED_MAX: usize = 1024;
 /// Bytes of their sources, but for the last one: the scripts of some frameworks.
 const COMPILED_BYTES_MAX: usize = 2 << 20;
-/// Libraries that it does, older versions of them included.
+/// Libraries that it does.
 const LIBRARIES_MAX: usize = 256;
 /// How long the code of a library may run that registers its functions.
 const LOAD_LIMIT: Duration = Duration::from_millis(500);
@@ -150,7 +150,7 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
 pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
     let name = || String::from_utf8_lossy(&which.function.name).into_owned();
     let outcome = with_vm(|vm| {
-        let function = vm.function_of(which.kept, &which.function.name)?;
+        let function = vm.function_of(which.kept, &which.function.name, call.scripts)?;
         let scripts = call.scripts;
         vm.watch.begin(&vm.lua, scripts, Running::Function, scripts.time_limit());
         let _running =
@@ -307,13 +307,15 @@ impl Vm {
         Err(format!("ERR Error registering functions: {text}"))
     }
 
-    /// A function, whose library is run first if it was not yet in this interpreter.
-    fn function_of(&mut self, kept: &Kept, name: &[u8]) -> Result<Function, String> {
-        let which = (kept.digest, kept.library.loaded);
+    /// A function, whose library is run first if it was not yet in this interpreter. Those that were replaced or deleted go then.
+    fn function_of(&mut self, kept: &Kept, name: &[u8], scripts: &Scripts) -> Result<Function, String> {
+        let version = |kept: &Kept| (kept.digest, kept.library.loaded);
+        let which = version(kept);
         if !self.functions.compiled.contains_key(&which) {
             let (_, body) = library::read_header(&kept.library.code)?;
-            let scripts = Arc::default();
-            let functions = self.load(body, &scripts)?;
+            let known = scripts.functions.latest();
+            self.functions.compiled.retain(|old, _| known.libraries.iter().any(|kept| version(kept) == *old));
+            let functions = self.load(body, &Arc::default())?;
             if self.functions.compiled.len() >= LIBRARIES_MAX {
                 self.functions.compiled.clear();
             }
