@@ -4,12 +4,11 @@
 //! Not here: decisions. Each has its room.
 
 mod adopt;
+mod catch_up;
+mod serving;
 
 use std::collections::HashMap;
-use std::sync::atomic::{
-    AtomicBool, AtomicU64,
-    Ordering::{Acquire, Release},
-};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Acquire};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use tokio::sync::{Notify, watch};
 use crate::acl::{AclLog, Gate};
 use crate::admin::chronicle::Chronicle;
 use crate::admin::slowlog::{Latency, SlowLog};
-use crate::admin::stats::{Counter, Stats};
+use crate::admin::stats::Stats;
 use crate::cluster::{Cluster, peer_address};
 use crate::command::server::Shutdown;
 use crate::command::topology::TopologyCache;
@@ -34,7 +33,7 @@ use crate::dispatch::blocking::park::Gauge;
 use crate::dispatch::copy_reads::CopyReads;
 use crate::env::random::random;
 use crate::env::{Clock, Tick};
-use crate::executor::{Executor, worker_number};
+use crate::executor::Executor;
 use crate::net::clients::Registry;
 use crate::net::connection::kit::Kits;
 use crate::net::connection::round::Rounds;
@@ -42,17 +41,13 @@ use crate::net::forward::Forwards;
 use crate::net::peer::Latest;
 use crate::net::peer::LocalPeer;
 use crate::net::portion::Portions;
-use crate::replication::answer::Compared;
-use crate::replication::link::Link;
 use crate::replication::links::Links;
-use crate::replication::primary::{Piece, Sent};
 use crate::saved::Left;
 use crate::script::Scripts;
 use crate::script::cache::Kind;
 use crate::store::expire::Expiry;
 use crate::store::limit::Limit;
-use crate::store::parts::Budget;
-use crate::store::{Databases, Garbage, Janitor, Partition, Store};
+use crate::store::{Databases, Garbage, Janitor, Store};
 
 /// A running node.
 pub struct Node {
@@ -151,7 +146,7 @@ impl Node {
             row.replica_set.clear();
         });
         let (live, scripts) = (Live::new(config), Arc::<Scripts>::default());
-        let limit = Limit::new(store.counted_bytes());
+        let (limit, workers) = (Limit::new(store.counted_bytes()), usize::from(config.limits.threads));
         let node = Self {
             id: cluster.id(),
             started: clock.now(),
@@ -173,15 +168,15 @@ impl Node {
             expiry: Expiry::default(),
             booths: Booths::default(),
             lookouts: Lookouts::default(),
-            copy_reads: CopyReads::new(usize::from(config.limits.threads)),
+            copy_reads: CopyReads::new(workers),
             live,
             slowlog: SlowLog::default(),
             latency: Latency::default(),
             chronicle: Chronicle::default(),
-            stats: Stats::new(usize::from(config.limits.threads)),
-            portions: Portions::new(usize::from(config.limits.threads)),
-            kits: Kits::new(usize::from(config.limits.threads)),
-            rounds: Rounds::new(usize::from(config.limits.threads)),
+            stats: Stats::new(workers),
+            portions: Portions::new(workers),
+            kits: Kits::new(workers),
+            rounds: Rounds::new(workers),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),
             shutdown: watch::channel(false).0,
@@ -258,18 +253,6 @@ impl Node {
         NodeId(self.run_id).to_string()
     }
 
-    /// Counts what was sent to a copy that was not in step.
-    pub fn count_sent(&self, sent: &Sent) {
-        let stats = self.stats.of(worker_number());
-        stats.add(Counter::StreamedBytes, sent.bytes as u64);
-        stats.add(Counter::StreamedKeys, sent.keys);
-        match sent.what {
-            Piece::Repair => stats.add(Counter::Repairs, 1),
-            Piece::FirstChunk => stats.add(Counter::Streams, 1),
-            Piece::NextChunk | Piece::Part => {}
-        }
-    }
-
     /// All partitions.
     #[must_use]
     pub fn store(&self) -> &Store {
@@ -310,84 +293,6 @@ impl Node {
     #[must_use]
     pub fn watch_view(&self) -> watch::Receiver<Epoch> {
         self.epochs.subscribe()
-    }
-
-    /// May this node serve at this moment, as far as its lease goes?
-    #[must_use]
-    pub fn is_leased(&self) -> bool {
-        self.leased_run().is_some()
-    }
-
-    /// The run of this node that may serve at this moment. A lease is of no use before the map that shows
-    /// this run up is in force here: until then the partitions have the roles of an earlier run. And what an
-    /// earlier run has executed, a later one must not answer.
-    #[must_use]
-    pub fn leased_run(&self) -> Option<Incarnation> {
-        self.leased_run_at(self.clock.now())
-    }
-
-    /// The same at `now`, a moment at which the caller has just looked at the clock.
-    #[must_use]
-    pub fn leased_run_at(&self, now: Tick) -> Option<Incarnation> {
-        self.adopted_run().filter(|_| self.cluster.lease().is_valid(now))
-    }
-
-    /// From now on commands with keys are not executed here: they wait for whoever serves next. What was executed
-    /// is still answered. Those that wait for something to come are handed back.
-    pub fn stop_executing(&self) {
-        self.is_leaving.store(true, Release);
-        self.store.for_each(|_, partition| {
-            if let Some(primary) = partition.as_primary_mut() {
-                primary.waiting.clear();
-            }
-        });
-    }
-
-    /// Commands with keys wait, and once this returns nothing changes here any more, until [`Self::go_on`]. Waits for
-    /// those that are being executed, so it may block.
-    pub fn hold_still(&self) {
-        self.is_leaving.store(true, Release);
-        self.store.for_each(|_, partition| {
-            // For a batch that had begun before.
-            if let Some(primary) = partition.as_primary_mut() {
-                primary.frozen = Some(primary.membership_epoch);
-            }
-        });
-    }
-
-    /// This node does not leave after all: what waits is executed.
-    pub fn go_on(&self) {
-        self.store.for_each(|_, partition| {
-            if let Some(primary) = partition.as_primary_mut() {
-                primary.thaw();
-            }
-        });
-        self.is_leaving.store(false, Release);
-        self.notify_changed();
-    }
-
-    /// Commands with keys are not executed any more.
-    #[must_use]
-    pub fn is_leaving(&self) -> bool {
-        self.is_leaving.load(Acquire)
-    }
-
-    /// A lease of this run that is not valid now may become so.
-    #[must_use]
-    pub fn may_be_leased_again(&self, run: Incarnation) -> bool {
-        self.adopted_run() == Some(run) && !self.cluster.lease().is_given_back()
-    }
-
-    /// The present run of this node, once the map that shows it up is in force here.
-    fn adopted_run(&self) -> Option<Incarnation> {
-        let run = self.adopted_run.load(Acquire);
-        (run != 0 && run == self.local_peer().incarnation().0).then_some(Incarnation(run))
-    }
-
-    /// The map in force knows this run of the node, so its users are not those of an earlier one.
-    #[must_use]
-    pub fn is_known(&self) -> bool {
-        self.adopted_run().is_some()
     }
 
     /// The epoch that a peer's map must have reached to understand what this node says.
@@ -465,43 +370,5 @@ impl Node {
     #[must_use]
     pub fn databases(&self) -> Databases {
         Databases::new(self.config().limits.databases, self.view.load().map.databases())
-    }
-
-    /// `MOVED slot host:port`, for a client that speaks TLS or does not.
-    #[must_use]
-    pub fn moved(&self, view: &View, slot: u16, primary: NodeId, with_tls: bool) -> String {
-        match view.map.nodes.get(&primary).map(|record| &record.addresses) {
-            Some(addresses) => {
-                format!("MOVED {slot} {}:{}", addresses.host, addresses.announced(with_tls))
-            }
-            None => "CLUSTERDOWN Hash slot not served".to_owned(),
-        }
-    }
-
-    /// A replica told how far its copy has come.
-    pub fn compared(self: &Arc<Self>, link: &Arc<Link>, answer: Compared) {
-        if usize::from(answer.partition) < self.store.len() {
-            let (node, link) = (Arc::clone(self), Arc::clone(link));
-            self.store.change(answer.partition, move |partition| node.catch_up(partition, &link, answer));
-        }
-    }
-
-    /// How much is held at a time for a copy that this node streams.
-    pub fn stream_budget(&self) -> Budget {
-        Budget::of_chunks(self.config().rebalance.chunk_bytes).within(self.live.maxmemory())
-    }
-
-    fn catch_up(&self, partition: &mut Partition, link: &Arc<Link>, answer: Compared) {
-        let (id, Partition { role, keyspace, history, .. }) = (answer.partition, partition);
-        let Some(primary) = role.primary_mut().filter(|primary| primary.era == answer.era) else { return };
-        if primary.compared(link.peer, link, answer)
-            && let Some(sent) =
-                primary.catch_up(id, history, keyspace, link.peer, self.stream_budget(), |_| true)
-        {
-            self.count_sent(&sent);
-            if primary.copies.iter().any(|copy| copy.is_catching_up()) {
-                self.links.note_behind();
-            }
-        }
     }
 }

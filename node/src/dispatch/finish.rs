@@ -19,7 +19,7 @@ use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::forwarded::is_unit;
 use super::parts::{Counted, Failure, Into, Task, TaskRequest, TaskState};
 use super::publish;
-use super::route::Port;
+use super::route::{Port, moved};
 use crate::env::Tick;
 use crate::executor::blocking;
 use crate::node::Node;
@@ -277,7 +277,7 @@ impl Batch {
                 }
             };
             if let Some(primary) = primary.filter(|&primary| primary != node.id()) {
-                self.redirect(node, &view, at, &args, primary);
+                self.redirect(&view, at, &args, primary);
                 continue;
             }
             self.scratch.clear();
@@ -294,7 +294,7 @@ impl Batch {
     }
 
     /// Answers a task of the cluster port with the redirection to the partition's new primary.
-    fn redirect(&mut self, node: &Node, view: &View, at: usize, args: &Args<'_>, primary: NodeId) {
+    fn redirect(&mut self, view: &View, at: usize, args: &Args<'_>, primary: NodeId) {
         let spec = self.tasks[at].spec;
         let key = key_positions(spec, args).ok().and_then(|mut keys| keys.next());
         let named = || std::str::from_utf8(args.get(2)?).ok()?.parse().ok();
@@ -305,8 +305,7 @@ impl Batch {
         };
         let with_tls = self.commands[self.tasks[at].command].caller.with_tls;
         let mut reply = BytesMut::new();
-        ReplyWriter::new(&mut reply, ProtocolVersion::Resp2)
-            .error(&node.moved(view, slot, primary, with_tls));
+        ReplyWriter::new(&mut reply, ProtocolVersion::Resp2).error(&moved(view, slot, primary, with_tls));
         self.tasks[at].state = TaskState::Done(reply[..].into());
     }
 }

@@ -13,7 +13,7 @@ use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
 use super::parts::{Failure, Into, TaskRequest};
 use super::room::allowance_of;
-use super::route::{NOT_SERVED, Port, Route, route};
+use super::route::{NOT_SERVED, Port, Route, moved, route};
 use super::{execute, split};
 use crate::command::{LENGTHY, Names, Prospect, key};
 use crate::node::Node;
@@ -122,7 +122,7 @@ impl Batch {
                 self.put_off(spec, view.partition_of_slot(slot));
             }
             Route::Moved(slot, primary) => {
-                let text = node.moved(view, slot, primary, caller.with_tls);
+                let text = moved(view, slot, primary, caller.with_tls);
                 self.reply(caller.version).error(&text);
             }
             Route::CrossSlot => {

@@ -27,7 +27,7 @@ use super::batch::Batch;
 use super::caller::Caller;
 use super::keyless::Asker;
 use super::parts::Combine;
-use super::route::{NOT_SERVED, Port, Route, route};
+use super::route::{NOT_SERVED, Port, Route, moved, route};
 use super::transaction::{self, Transaction};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
@@ -125,7 +125,7 @@ fn is_here(batch: &mut Batch, node: &Node, view: &View, args: &Args<'_>, caller:
     let mut reply = batch.reply(caller.version);
     match route {
         Route::Here(_) => return true,
-        Route::Moved(slot, primary) => reply.error(&node.moved(view, slot, primary, caller.with_tls)),
+        Route::Moved(slot, primary) => reply.error(&moved(view, slot, primary, caller.with_tls)),
         Route::CrossSlot => reply.error(CROSS_SLOT),
         Route::Forward(..) | Route::Down(_) | Route::Elsewhere => reply.error(NOT_SERVED),
     }

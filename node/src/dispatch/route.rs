@@ -56,6 +56,14 @@ pub fn route(view: &View, me: NodeId, port: Port, slots: impl IntoIterator<Item 
     }
 }
 
+/// `MOVED slot host:port`, for a client that speaks TLS or does not.
+pub(super) fn moved(view: &View, slot: u16, primary: NodeId, with_tls: bool) -> String {
+    match view.map.nodes.get(&primary).map(|record| &record.addresses) {
+        Some(addresses) => format!("MOVED {slot} {}:{}", addresses.host, addresses.announced(with_tls)),
+        None => NOT_SERVED.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use korum_protocol::map::{LossPolicy, MapChange};

@@ -22,7 +22,7 @@ use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
 use super::keyless::{self, Asker};
 use super::own;
-use super::route::{NOT_SERVED, Route, route};
+use super::route::{NOT_SERVED, Route, moved, route};
 use super::{brief, others, transaction};
 use crate::command::script::{NO_SCRIPT, count_keys, nested};
 use crate::command::subcommand;
@@ -140,7 +140,7 @@ pub(super) fn partition_of(
         Route::Elsewhere => Ok(view.partition_of_slot(slot_of(&keys[0]))),
         Route::CrossSlot => Err(CROSS_SLOT.into()),
         Route::Down(_) => Err(NOT_SERVED.into()),
-        Route::Moved(slot, primary) => Err(node.moved(view, slot, primary, caller.with_tls)),
+        Route::Moved(slot, primary) => Err(moved(view, slot, primary, caller.with_tls)),
     }
 }
 
@@ -228,7 +228,7 @@ async fn load(node: &Arc<Node>, source: &[u8], caller: Caller, reply: &mut Reply
     if let Err(text) = vm::check(digest, source) {
         return reply.error(&text);
     }
-    node.scripts.keep(digest, source);
+    node.scripts.load(digest, source);
     // Who does not hear of it will ask.
     let _ = ask_others(node, &[b"LOAD", source], caller).await;
     reply.bulk(&hex_digits(&digest));
@@ -273,7 +273,7 @@ async fn fetch(node: &Arc<Node>, name: &[u8], caller: Caller) {
         if let Reply::Bulk(source) = answer
             && digest(&source) == wanted
         {
-            return node.scripts.keep(wanted, &source);
+            return node.scripts.load(wanted, &source);
         }
     }
 }

@@ -23,7 +23,7 @@ use korum_protocol::rope::Rope;
 use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::keyless::{self, Asker};
-use super::super::route::{NOT_SERVED, Route, route};
+use super::super::route::{NOT_SERVED, Route, moved, route};
 use super::super::{alone, databases, functions, own};
 use super::queue::{Queued, Taken};
 use super::{CROSS_SLOT, Transaction, begin, several};
@@ -95,7 +95,7 @@ async fn watch(
     match route(&view, node.id(), caller.port, asked.iter().copied()) {
         Route::CrossSlot => return Err(CROSS_SLOT.into()),
         Route::Down(_) => return Err(NOT_SERVED.into()),
-        Route::Moved(slot, primary) => return Err(node.moved(&view, slot, primary, caller.with_tls).into()),
+        Route::Moved(slot, primary) => return Err(moved(&view, slot, primary, caller.with_tls).into()),
         Route::Here(_) | Route::Forward(..) | Route::Elsewhere => {}
     }
     let mut keys: Vec<(u16, &[u8])> = slots.into_iter().zip(keys.iter()).collect();

@@ -16,7 +16,7 @@ use super::batch::{Batch, KEY_TOO_LONG};
 use super::caller::Caller;
 use super::keyless::Asker;
 use super::own;
-use super::route::{NOT_SERVED, Port, Route, route};
+use super::route::{NOT_SERVED, Port, Route, moved, route};
 use super::scripts;
 use crate::node::Node;
 use crate::store::Source;
@@ -142,7 +142,7 @@ fn check(
         }
         Route::CrossSlot if spec.flags.contains(Flags::SPLIT) => Err(crossing(caller)),
         Route::CrossSlot => Err(CROSS_SLOT.into()),
-        Route::Moved(slot, primary) => Err(node.moved(view, slot, primary, caller.with_tls)),
+        Route::Moved(slot, primary) => Err(moved(view, slot, primary, caller.with_tls)),
         // On the client port it may be served by the time of EXEC.
         Route::Down(_) if caller.port == Port::Cluster => Err(NOT_SERVED.into()),
         Route::Here(_) | Route::Forward(..) | Route::Down(_) | Route::Elsewhere => Ok((Some(slot), false)),
@@ -211,7 +211,7 @@ fn begin(
     let taken = take(asker)?;
     let slot = taken.slot().map_err(|_| crossing(caller))?;
     match slot.map(|slot| route(view, node.id(), caller.port, [slot])) {
-        Some(Route::Moved(slot, primary)) => Err(node.moved(view, slot, primary, caller.with_tls)),
+        Some(Route::Moved(slot, primary)) => Err(moved(view, slot, primary, caller.with_tls)),
         Some(Route::Down(_)) => Err(NOT_SERVED.into()),
         Some(Route::CrossSlot | Route::Here(_) | Route::Forward(..) | Route::Elsewhere) | None => {
             Ok((taken, slot))
