@@ -32,7 +32,7 @@ const WASTE_WHILE_MOVING: u64 = 512;
 const WASTE_STEP: u64 = 16;
 /// So was one that has left less than this part of the pages.
 const LEFT_PART: usize = 128;
-/// Behind a round it rests for as long as that took, or this part of it while writes are slowed down for its sake.
+/// While waste stays the same, rounds get rarer by what one takes; by this part of it while writes are slowed down for them.
 const HURRY: u32 = 8;
 
 /// Gathers whenever that gives memory back. Runs until the task is dropped.
@@ -66,9 +66,10 @@ fn has_moves(node: &Node) -> bool {
 
 /// Goes through everything twice, to count and to move; false if that was in vain.
 async fn round(node: &Node) -> bool {
-    let mut mover = Mover::default();
+    let (mut mover, waste) = (Mover::default(), node.limit.overhead.waste());
     walk(node, &mut mover).await;
     let pages = mover.pages().count();
+    node.limit.overhead.note_gaps(mover.gaps(), node.store().counted_bytes(), waste);
     mover.begin_moving();
     walk(node, &mut mover).await;
     // What was left belongs to the threads that had asked for it.

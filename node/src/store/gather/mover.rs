@@ -113,6 +113,11 @@ impl Mover {
         self.used.values().copied().filter(|&used| used > 0)
     }
 
+    /// What is not used of those, bytes.
+    pub(super) fn gaps(&self) -> u64 {
+        self.pages().map(|used| (1_u64 << PAGE_BITS).saturating_sub(used as u64)).sum()
+    }
+
     /// Looks at the allocation of an owner, which has so many bytes, and has it copied if its page is to be left.
     /// Any `place` in it tells that page: a short allocation lies in one.
     fn look<T, P: ?Sized>(

@@ -27,7 +27,7 @@ const WASTE_MIN: u64 = 48;
 /// The same with less data than [`DATA_MIN`], in 1/1024 of that: more than a node takes for itself after its start.
 const WASTE_MIN_OF_LITTLE: u64 = 256;
 /// What a connection takes at least, bytes: moving data does nothing about that.
-const CONNECTION_BYTES: u64 = 8 << 10;
+const CONNECTION_BYTES: u64 = 5 << 10;
 /// The most that an allocator is taken to lose, in 1/1024 of the data.
 const LOSS_MAX: u64 = 512;
 /// With so much of it pages have gaps enough to be left (`store::gather`).
@@ -45,6 +45,8 @@ pub struct Overhead {
     loss: AtomicU64,
     /// The same at the last look, without what is kept free for long allocations.
     waste: AtomicU64,
+    /// Of that, what was no gaps when those were counted last: buffers, and what the node has come to need.
+    beside_gaps: AtomicU64,
     /// Much was wasted at a look.
     wasteful: Notify,
 }
@@ -84,7 +86,13 @@ impl Overhead {
     /// The most that is taken to be resident with so much data while its gaps are being closed and writes wait for that,
     /// bytes. Keys that went for more would only leave more gaps, for which more would go.
     pub(super) fn thinned_out(&self, data: u64) -> u64 {
-        data + self.beside(data).max(self.base() + data.max(DATA_MIN) * LOSS_THIN / 1024)
+        let loss = self.loss.load(Relaxed).max(self.beside_gaps.load(Relaxed) + LOSS_THIN);
+        data + self.base() + data.max(DATA_MIN) * loss / 1024
+    }
+
+    /// So many bytes of gaps were counted among so much data, beginning when there was so much [waste](Self::waste).
+    pub fn note_gaps(&self, gaps: u64, data: u64, waste: u64) {
+        self.beside_gaps.store(waste.saturating_sub(gaps * 1024 / data.max(DATA_MIN)), Relaxed);
     }
 
     /// What counts as used and is kept free for buffers, bytes.
@@ -186,6 +194,16 @@ mod tests {
             [0, 32].map(|mib| (overhead.used(data << 20, mib << 20) >> 20) - data)
         };
         assert_eq!([4, 12, 64, 30, 4].map(&mut used_at), [[16, 18], [20, 18], [20, 18], [20, 18], [16, 18]]);
+    }
+
+    #[test]
+    fn while_gaps_are_being_closed_only_they_count_less() {
+        let (overhead, data) = (Overhead::new(0), 64 << 20);
+        let counted = |gaps: u64| {
+            overhead.note_gaps(gaps << 20, data, overhead.lost(data + (24 << 20), data));
+            (overhead.thinned_out(data) - data) >> 20
+        };
+        assert_eq!([30, 24, 16, 8].map(counted), [8, 8, 16, 24]);
     }
 
     #[test]

@@ -170,6 +170,9 @@ impl Watch {
         // It takes up to a millisecond for each GiB of data.
         let pause = if is_swollen { LOOK_NEAR } else { LOOK } * (1 + (data >> 30) as u32);
         if over > part && self.tidy.is_due(now, over, part / 2, pause) {
+            if is_swollen {
+                node.kits.tidy();
+            }
             node.executor().on_each(allocator::tidy);
         }
         node.limit.peak.fetch_max(node.used_memory(), Relaxed);
