@@ -242,6 +242,12 @@ impl Node {
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 
+    /// Do long values wait since too much is resident? That lasts for half a second at most.
+    #[must_use]
+    pub fn is_swollen(&self) -> bool {
+        self.limit.swell.is_patient(self.clock().now())
+    }
+
     /// Do keys go when it is full?
     #[must_use]
     pub fn may_evict(&self) -> bool {

@@ -34,6 +34,8 @@ const STILL_AT_LIMIT: Duration = Duration::from_secs(10);
 const AHEAD_BYTES: usize = 256 << 10;
 /// and so many times those of the replies behind the first.
 const AHEAD_TIMES: usize = 4;
+/// While others hold so many bytes, spare room is freed before replies stand still: hundreds may come to that together.
+const CROWD_BYTES: usize = 1 << 20;
 /// How often it is looked at what a client holds that reads slowly.
 const COUNT_ANEW: Duration = Duration::from_secs(1);
 
@@ -135,6 +137,9 @@ impl Connection {
             self.jam.unsent.push(&mut std::mem::take(&mut self.output));
         } else {
             self.jam.unsent.push(&mut self.output);
+        }
+        if self.node.portions.held_bytes() > CROWD_BYTES {
+            self.free_spare_room();
         }
         self.jam.unfinished_bytes = self.batch.unfinished_bytes();
         self.place.client.set_buffers(self.request_bytes(), self.jam.unfinished_bytes);

@@ -217,7 +217,7 @@ pub async fn run(node: Arc<Node>, worker: usize) {
         batch: Box::new(Batch::new(random())),
     };
     poll_fn(|context| {
-        round.begin(&mut lock(&table.rung), context);
+        round.begin(&node, &mut lock(&table.rung), context);
         let chairs = &mut lock(&table.chairs).all;
         round.read(chairs);
         let began = node.clock().now();
@@ -251,8 +251,9 @@ struct Member {
 
 impl Round {
     /// Takes those that have rung; who is left is in the next round, behind the worker's other tasks.
-    fn begin(&mut self, rung: &mut Rung, context: &mut Context<'_>) {
-        let count = if rung.throng.admits(context) { rung.seats.len().min(MEMBERS_MAX) } else { 0 };
+    fn begin(&mut self, node: &Node, rung: &mut Rung, context: &mut Context<'_>) {
+        let is_open = rung.throng.admits(context, || node.is_swollen());
+        let count = if is_open { rung.seats.len().min(MEMBERS_MAX) } else { 0 };
         self.rung.extend(rung.seats.drain(..count));
         if count == 0 || rung.seats.is_empty() {
             rung.task = Some(context.waker().clone());

@@ -66,8 +66,9 @@ impl Throng {
         self.weight >= WEIGHT_MAX
     }
 
-    /// May more be read? If not, the task is woken when patience ends.
-    pub fn admits(&mut self, context: &mut Context<'_>) -> bool {
+    /// May more be read? If not, the task is woken when patience ends. It does not while the node `is_swollen`: then they
+    /// wait for memory, which more of them would take.
+    pub fn admits(&mut self, context: &mut Context<'_>, is_swollen: impl Fn() -> bool) -> bool {
         while self.is_dense() {
             let timer = self.timer.get_or_insert_with(|| {
                 self.ended = 0;
@@ -77,7 +78,7 @@ impl Throng {
                 return false;
             }
             self.timer = None;
-            if self.ended < ENDED_MIN {
+            if self.ended < ENDED_MIN && !is_swollen() {
                 (self.weight, self.generation) = (0, self.generation + 1);
             }
         }
@@ -95,14 +96,18 @@ mod tests {
     async fn many_hold_others_up_only_while_they_end_quickly() {
         let (mut throng, context) = (Throng::default(), &mut Context::from_waker(Waker::noop()));
         let mut tickets: Vec<_> = (0..BATCHES_MIN).map(|_| throng.join(1, 1 << 30)).collect();
-        assert!(!throng.admits(context) && throng.leave(&tickets.remove(0)) && throng.admits(context));
+        assert!(
+            !throng.admits(context, || false)
+                && throng.leave(&tickets.remove(0))
+                && throng.admits(context, || false)
+        );
 
         tickets.extend((0..64).map(|_| throng.join(1000, 0)));
-        assert!(!throng.admits(context));
-        for (ended, is_stuck) in [(16, false), (15, true)] {
+        assert!(!throng.admits(context, || false));
+        for (ended, is_swollen, is_stuck) in [(16, false, false), (0, true, false), (15, false, true)] {
             assert!(!tickets.drain(..ended).any(|ticket| throng.leave(&ticket)));
             tokio::time::sleep(2 * PATIENCE).await;
-            assert_eq!(throng.admits(context), is_stuck);
+            assert_eq!(throng.admits(context, || is_swollen), is_stuck);
         }
         assert!(!tickets.iter().any(|ticket| throng.leave(ticket)));
         assert_eq!(throng.weight, 0);

@@ -59,6 +59,11 @@ impl Swell {
         self.since.load(Relaxed) != 0
     }
 
+    /// Do such writes still wait?
+    pub(super) fn is_patient(&self, now: Tick) -> bool {
+        self.is_felt() && now.since(Tick(self.since.load(Relaxed))) < PATIENCE
+    }
+
     fn fits(&self, bytes: u64, limit: u64) -> bool {
         bytes < self.spare(limit)
     }
