@@ -9,11 +9,13 @@ use super::args::is;
 use super::{Call, Stop, WRONG_TYPE};
 use crate::store::keyspace::{Place, seconds};
 use crate::store::{Classes, StringRef, StringValue, Value, ValueRef};
+use marks::Marks;
 use sketch::{Corrupted, Registers, Run};
 
 pub use sketch::SPARSE_BYTES_MAX;
 
 mod estimate;
+mod marks;
 mod sketch;
 #[cfg(test)]
 mod tests;
@@ -85,10 +87,10 @@ pub fn pfadd(call: &mut Call<'_>) {
                     None => (sketch::empty().into(), None),
                 };
                 let mut changed = is_new;
-                let mut outcome = Ok(());
+                let (mut outcome, mut marks) = (Ok(()), Marks::default());
                 for element in elements.iter() {
                     let (index, value) = estimate::register(element);
-                    match sketch::raise(&mut bytes, index, value) {
+                    match sketch::raise(&mut bytes, &mut marks, index, value) {
                         Ok(raised) => changed |= raised,
                         Err(error) => {
                             outcome = Err(error);
@@ -188,8 +190,9 @@ pub fn pfmerge(call: &mut Call<'_>) {
         if is_dense {
             target = registers.to_dense(&target).into();
         } else {
+            let mut marks = Marks::default();
             for (index, value) in registers.raised() {
-                sketch::raise(&mut target, index, value)?;
+                sketch::raise(&mut target, &mut marks, index, value)?;
             }
         }
         let mut target = target.into_owned();

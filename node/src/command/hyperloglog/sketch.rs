@@ -16,6 +16,7 @@ use std::borrow::Cow;
 
 use smallvec::SmallVec;
 
+use super::marks::{MARK_BYTES, Mark, Marks};
 use crate::store::allocator::fitting;
 
 /// Number of registers.
@@ -35,6 +36,9 @@ pub const SPARSE_BYTES_MAX: usize = 3000;
 const SPARSE_VALUE_MAX: u8 = 32;
 const SPARSE_VALUE_RUN_MAX: usize = 4;
 const SPARSE_ZERO_RUN_MAX: usize = 64;
+const RUN_BYTES_MAX: usize = 2;
+/// So far runs are joined behind a change, as in Redis: more would be other bytes.
+const JOIN_STEPS: usize = 5;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 /// Values that a register can have.
@@ -297,7 +301,12 @@ fn set_dense(sketch: &mut [u8], index: usize, value: u8) {
 ///
 /// # Errors
 /// When the sketch is corrupted.
-pub fn raise(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool, Corrupted> {
+pub fn raise(
+    sketch: &mut Cow<'_, [u8]>,
+    marks: &mut Marks,
+    index: usize,
+    value: u8,
+) -> Result<bool, Corrupted> {
     let raised = if is_dense(sketch) {
         let is_lower = dense_register(sketch, index) < value;
         if is_lower {
@@ -305,7 +314,7 @@ pub fn raise(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool
         }
         is_lower
     } else {
-        raise_sparse(sketch, index, value)?
+        raise_sparse(sketch, marks, index, value)?
     };
     if raised {
         forget_count(sketch.to_mut());
@@ -313,23 +322,18 @@ pub fn raise(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool
     Ok(raised)
 }
 
-fn raise_sparse(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool, Corrupted> {
+fn raise_sparse(
+    sketch: &mut Cow<'_, [u8]>,
+    marks: &mut Marks,
+    index: usize,
+    value: u8,
+) -> Result<bool, Corrupted> {
     if value > SPARSE_VALUE_MAX {
         make_dense(sketch.to_mut())?;
         set_dense(sketch.to_mut(), index, value);
         return Ok(true);
     }
-    // The run that the register is in, the place of the one before it, and the first register of it.
-    let (mut at, mut before, mut first) = (HEADER_BYTES, HEADER_BYTES, 0);
-    let run = loop {
-        let run = Run::take(sketch.get(at..).unwrap_or_default()).ok_or(Corrupted)?;
-        if index < first + run.length {
-            break run;
-        }
-        before = at;
-        at += run.bytes;
-        first += run.length;
-    };
+    let (run, Mark { at, before, first }) = find(sketch, marks, index)?;
     if run.value >= value {
         return Ok(false);
     }
@@ -342,16 +346,33 @@ fn raise_sparse(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<b
         set_dense(sketch.to_mut(), index, value);
         return Ok(true);
     }
-    let sketch = sketch.to_mut();
+    let (len, sketch) = (sketch.len(), sketch.to_mut());
     sketch.reserve_exact(fitting(sketch.len() + parts.len()) - sketch.len());
     sketch.splice(at..at + run.bytes, parts);
     join(sketch, before);
+    marks.follow(before..at + RUN_BYTES_MAX * (JOIN_STEPS + 1), sketch.len() as isize - len as isize);
     Ok(true)
 }
 
-/// Joins runs of the same value, at most five steps from `at` on, as Redis does: more would be other bytes.
+/// The run that a register is in, and where that begins.
+fn find(sketch: &[u8], marks: &mut Marks, index: usize) -> Result<(Run, Mark), Corrupted> {
+    let mut mark = marks.nearest(index).unwrap_or(Mark { at: HEADER_BYTES, before: HEADER_BYTES, first: 0 });
+    loop {
+        let end = mark.at + MARK_BYTES;
+        while mark.at < end {
+            let run = Run::take(sketch.get(mark.at..).unwrap_or_default()).ok_or(Corrupted)?;
+            if index < mark.first + run.length {
+                return Ok((run, mark));
+            }
+            mark = Mark { at: mark.at + run.bytes, before: mark.at, first: mark.first + run.length };
+        }
+        marks.add(mark);
+    }
+}
+
+/// Joins runs of the same value from `at` on.
 fn join(sketch: &mut Vec<u8>, mut at: usize) {
-    for _ in 0..5 {
+    for _ in 0..JOIN_STEPS {
         let Some(run) = Run::take(sketch.get(at..).unwrap_or_default()) else { return };
         let next = Run::take(&sketch[at + run.bytes..]);
         match next {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::sketch;
+use super::{Corrupted, Marks, sketch};
 use crate::command::testing::Bench;
 use proptest::prelude::*;
 
@@ -54,7 +54,25 @@ fn many_elements_become_dense_and_are_about_right() {
     assert!((4900..5100).contains(&count), "{count}");
 }
 
+/// As a command of its own does.
+fn raise(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool, Corrupted> {
+    sketch::raise(sketch, &mut Marks::default(), index, value)
+}
+
 proptest! {
+    #[test]
+    fn many_raises_at_once_make_the_same_bytes(
+        raises in proptest::collection::vec((0..40usize, 0..16usize, 1..4u8), 1..1500),
+        distance in 8..400usize,
+    ) {
+        let (mut together, mut apart, mut marks) = (Cow::from(sketch::empty()), Cow::from(sketch::empty()), Marks::default());
+        for (group, within, value) in raises {
+            let index = group * distance + within;
+            prop_assert_eq!(sketch::raise(&mut together, &mut marks, index, value), raise(&mut apart, index, value));
+            prop_assert_eq!(&together, &apart);
+        }
+    }
+
     #[test]
     fn sparse_and_dense_are_the_same_registers(
         raises in proptest::collection::vec((0..300usize, 1..34u8), 1..300),
@@ -64,8 +82,8 @@ proptest! {
         for (index, value) in raises {
             let index = index * 54;
             prop_assert_eq!(
-                sketch::raise(&mut sparse, index, value).unwrap(),
-                sketch::raise(&mut dense, index, value).unwrap()
+                raise(&mut sparse, index, value).unwrap(),
+                raise(&mut dense, index, value).unwrap()
             );
         }
         let counts = [&sparse, &dense].map(|sketch| sketch::histogram(sketch).unwrap());
@@ -85,7 +103,7 @@ proptest! {
             for (index, value) in raises {
                 let near_an_end = index.wrapping_sub(50) % sketch::REGISTERS;
                 for sketch in [&mut part, &mut whole] {
-                    sketch::raise(sketch, near_an_end, value).unwrap();
+                    raise(sketch, near_an_end, value).unwrap();
                 }
             }
             merged.absorb(&part).unwrap();
@@ -98,7 +116,7 @@ proptest! {
     fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..60), index in 0..16384usize, value in 1..60u8) {
         let mut sketch = Cow::from([b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0", &bytes[..]].concat());
         let _ = sketch::histogram(&sketch);
-        let _ = sketch::raise(&mut sketch, index, value);
+        let _ = raise(&mut sketch, index, value);
         let _ = sketch::make_dense(sketch.to_mut());
     }
 }
