@@ -178,3 +178,23 @@ fn who_may_read_copies_keeps_what_a_primary_has_answered() {
     assert!(ask(&mut cluster.client(1), &format!("SET {} new", own[0])).is_ok());
     wait_for(&mut cache, &own[0], "new");
 }
+
+#[test]
+fn a_node_is_told_of_changes_only_while_it_has_such_a_client() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(2, &[]);
+    let (keys, mut writer) =
+        (Vec::from_iter((0..50).map(|number| format!("key:{number}"))), cluster.client(1));
+    let mut is_told = || {
+        let write_all =
+            || keys.iter().for_each(|key| assert!(ask(&mut writer, &format!("SET {key} 1")).is_ok()));
+        cluster.network().carries(b"INVALIDATE", write_all)
+    };
+    for _ in 0..2 {
+        let mut cache = Cache::new(cluster.client(0), "");
+        keep_all(&mut cache, &keys);
+        assert!(is_told());
+        drop(cache);
+        wait::until("nothing is told", PATIENCE, || if is_told() { Err("it is".into()) } else { Ok(()) });
+    }
+}

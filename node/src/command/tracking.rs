@@ -43,8 +43,6 @@ pub enum Outcome {
     Replied,
     /// To tell this one of changes.
     Begin,
-    /// Not to do so any more.
-    End,
 }
 
 /// Runs one of these commands for the connection `me`.
@@ -111,8 +109,8 @@ fn tracking(
         "on" => {}
         "off" => {
             session.tracking = None;
-            let is_last = registry.tracker.end(me);
-            return Ok(if is_last { Outcome::End } else { Outcome::Replied });
+            registry.tracker.end(me);
+            return Ok(Outcome::Replied);
         }
         _ => return Err(SYNTAX.to_owned()),
     }

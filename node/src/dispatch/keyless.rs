@@ -66,9 +66,7 @@ pub fn run(
         if spec.id == CommandId::Reset {
             node.clients.hub.leave(asker.client);
             node.clients.monitors.leave(asker.client);
-            if node.clients.tracker.end(asker.client) {
-                track::ask(node, tracking::Outcome::End);
-            }
+            node.clients.tracker.end(asker.client);
         }
         // What has come before stands before the reply, in the protocol that may end here.
         batch.take_messages(asker);

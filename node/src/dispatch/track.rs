@@ -12,6 +12,7 @@
 //! ```
 //! A node asks when its first client begins, and again on each new connection. `TRACKED` stands in the stream of what
 //! is told, so whatever is executed behind it is told behind it. When that stream ends, nothing is sure any more.
+//! It asks to stop when it is told something and has no such client, however the last one has gone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -188,12 +189,9 @@ pub fn tell_everything(node: &Node) {
 
 /// Does what a client has left to do.
 pub fn ask(node: &Node, outcome: Outcome) {
-    let word: &[u8] = match outcome {
-        Outcome::Replied => return,
-        Outcome::Begin => b"on",
-        Outcome::End => b"off",
-    };
-    node.forwards().tell_all(&track(node, word));
+    if outcome == Outcome::Begin {
+        node.forwards().tell_all(&track(node, b"on"));
+    }
 }
 
 fn track(node: &Node, word: &[u8]) -> Rope {
@@ -212,6 +210,9 @@ pub fn greet(node: &Node, peer: NodeId) {
 pub fn take_told(node: &Node, peer: NodeId, connection: u64, args: &Args<'_>) -> bool {
     let tracker = &node.clients.tracker;
     let number = |at: usize| std::str::from_utf8(args.get(at)?).ok()?.parse::<u64>().ok();
+    if matches!(&args[0], b"INVALIDATE" | b"CHANGED") {
+        tracker.note_told();
+    }
     match (&args[0], args.len()) {
         (b"INVALIDATE", 1) => tracker.all_changed(&terms(node)),
         (b"INVALIDATE", _) => tracker.changed(args.iter().skip(1), None, &terms(node)),
@@ -249,8 +250,9 @@ pub fn doubt(node: &Node) {
 }
 
 /// Looks for the loss of the lease, until it is dropped: a node without one may be cut off, and others may serve.
+/// And for telling that nobody needs any more.
 pub async fn guard(node: Arc<Node>) {
-    let mut was_leased = false;
+    let (mut was_leased, mut before) = (false, node.view());
     for look in 0_u64.. {
         tokio::time::sleep(LOOK).await;
         let tracker = &node.clients.tracker;
@@ -258,6 +260,11 @@ pub async fn guard(node: Arc<Node>) {
             // Something of what was told may have been lost.
             ask(&node, Outcome::Begin);
         }
+        tracker.withdraw(|| node.forwards().tell_all(&track(&node, b"off")));
+        let view = node.view();
+        let removed = before.map.nodes.keys().filter(|id| !view.map.nodes.contains_key(id));
+        removed.for_each(|id| tracker.set_interested(*id, false));
+        before = view;
         let is_leased = node.is_leased();
         if was_leased && !is_leased && node.clients.tracker.has_clients() {
             doubt(&node);

@@ -66,6 +66,8 @@ struct State {
     damaged: Option<Vec<u8>>,
     /// What a piece contains that waits.
     held_back: Option<Vec<u8>>,
+    /// Bytes that have not passed yet.
+    awaited: Option<Vec<u8>>,
 }
 
 impl Network {
@@ -141,6 +143,13 @@ impl Network {
     /// A piece that contains these bytes waits, and what comes behind it on its connection; all others go on.
     pub fn hold_back(&self, mark: &[u8]) {
         lock(&self.shared.state).held_back = Some(mark.to_vec());
+    }
+
+    /// Does a piece that contains these bytes pass while this is done?
+    pub fn carries(&self, mark: &[u8], work: impl FnOnce()) -> bool {
+        lock(&self.shared.state).awaited = Some(mark.to_vec());
+        work();
+        lock(&self.shared.state).awaited.take().is_none()
     }
 
     /// Everything arrives again.
@@ -253,6 +262,7 @@ async fn pump(
         while lock(&shared.state).held_back.as_deref().is_some_and(is_marked) {
             changed.changed().await.map_err(io::Error::other)?;
         }
+        lock(&shared.state).awaited.take_if(|mark| is_marked(mark));
         if lock(&shared.state).damaged.take_if(|mark| is_marked(mark)).is_some() {
             piece[0] ^= 1;
         }

@@ -76,6 +76,8 @@ pub struct Tracker {
     interested: RwLock<BTreeSet<NodeId>>,
     /// Somebody has to be told of changes: looked at for every command that writes.
     is_wanted: AtomicBool,
+    /// Another node has told of a change while there were no clients.
+    is_told_in_vain: AtomicBool,
     /// Other nodes that tell this one, and through which of their connections.
     confirmed: Mutex<BTreeMap<NodeId, u64>>,
     /// Connections from other nodes so far.
@@ -93,9 +95,11 @@ impl Tracker {
         lock(&self.confirmed)
     }
 
-    fn want(&self) {
-        let interested = !self.interested.read().unwrap_or_else(PoisonError::into_inner).is_empty();
-        self.is_wanted.store(interested || self.has_clients(), Ordering::SeqCst);
+    /// One at a time, or what an earlier one has seen could be stored last.
+    fn want(&self, change: impl FnOnce(&mut BTreeSet<NodeId>)) {
+        let mut interested = self.interested.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut interested);
+        self.is_wanted.store(!interested.is_empty() || self.has_clients(), Ordering::SeqCst);
     }
 
     /// Somebody has to be told of changes. To be asked under the lock of the partition that changes.
@@ -128,31 +132,29 @@ impl Tracker {
             self.confirmed().clear();
         }
         drop(state);
-        self.want();
+        self.want(|_| {});
         client.set_flag(Flag::Tracking, true);
         is_first
     }
 
-    /// A client keeps nothing any more. True if it was the last of this node.
-    pub fn end(&self, client: &Client) -> bool {
+    /// A client keeps nothing any more.
+    pub fn end(&self, client: &Client) {
         if !client.has_flag(Flag::Tracking) {
-            return false;
+            return;
         }
         let mut state = self.state();
         state.clients.remove(&client.id);
         state.table.leave(client.id);
-        let is_last = state.clients.is_empty();
-        if is_last {
+        if state.clients.is_empty() {
             drop_aside(state.table.forget_all());
         }
         self.count.store(state.clients.len(), Ordering::SeqCst);
         drop(state);
-        self.want();
+        self.want(|_| {});
         for flag in [Flag::Tracking, Flag::TrackingBroken, Flag::TrackingAll] {
             client.set_flag(flag, false);
         }
         client.set_redirect(-1);
-        is_last
     }
 
     /// A number for a connection from another node.
@@ -201,7 +203,7 @@ impl Tracker {
         for key in keys {
             match (is_sure, hears_all) {
                 (true, true) => {}
-                (true, false) => table.remember(key, client.id),
+                (true, false) => table.remember(key, client.id, |id| clients.contains_key(&id)),
                 (false, _) => tell(clients, &Ids::from_slice(&[client.id]), Some(key), terms),
             }
         }
@@ -264,14 +266,25 @@ impl Tracker {
 
     /// Another node wants to be told of changes, or does not any more.
     pub fn set_interested(&self, peer: NodeId, is_interested: bool) {
-        let mut interested = self.interested.write().unwrap_or_else(PoisonError::into_inner);
-        if is_interested {
-            interested.insert(peer);
-        } else {
-            interested.remove(&peer);
+        self.want(|all| _ = if is_interested { all.insert(peer) } else { all.remove(&peer) });
+    }
+
+    /// Another node has told of a change.
+    pub fn note_told(&self) {
+        if !self.has_clients() {
+            self.is_told_in_vain.store(true, Ordering::SeqCst);
         }
-        drop(interested);
-        self.want();
+    }
+
+    /// Has others asked to `stop`, if they have told in vain since the last time. No client begins meanwhile, so that this
+    /// cannot overtake its request.
+    pub fn withdraw(&self, stop: impl FnOnce()) {
+        if self.is_told_in_vain.swap(false, Ordering::SeqCst)
+            && let state = self.state()
+            && state.clients.is_empty()
+        {
+            stop();
+        }
     }
 
     /// The nodes that want to be told.
@@ -283,8 +296,9 @@ impl Tracker {
     /// which something may be left unread.
     #[must_use]
     pub fn confirm(&self, peer: NodeId, request: u64, connection: u64) -> bool {
+        let mut confirmed = self.confirmed();
         request == self.request()
-            && self.confirmed().insert(peer, connection).is_some_and(|before| before != connection)
+            && confirmed.insert(peer, connection).is_some_and(|before| before != connection)
     }
 
     /// A connection from another node has ended. True if this node was told through it.

@@ -38,12 +38,21 @@ pub struct Table {
 }
 
 impl Table {
-    /// A client is about to read a key.
-    pub fn remember(&mut self, key: &[u8], id: u64) {
+    /// A client is about to read a key. Of its earlier readers only one that `is_there` makes it take more room.
+    pub fn remember(&mut self, key: &[u8], id: u64, is_there: impl Fn(u64) -> bool) {
         match self.keys.find(key).and_then(|index| self.keys.get_mut(index)) {
             Some((_, ids)) => {
                 let Err(at) = ids.binary_search(&id) else { return };
-                ids.insert(at, id);
+                if ids.len() < ids.capacity() {
+                    ids.insert(at, id);
+                } else {
+                    self.bytes -= size_of_val(&ids[..]);
+                    ids.retain(|id| is_there(*id));
+                    self.bytes += size_of_val(&ids[..]);
+                    // As many come before all are looked at again.
+                    ids.reserve(ids.len());
+                    ids.insert(ids.partition_point(|other| *other < id), id);
+                }
             }
             None => {
                 self.keys.push((Bytes::copy_from_slice(key), Ids::from_slice(&[id])));
@@ -70,7 +79,7 @@ impl Table {
         let found = self.keys.find(key).and_then(|index| self.remove(index));
         let mut ids = found.map(|(_, ids)| ids).unwrap_or_default();
         if let Some(id) = spared.filter(|id| ids.contains(id)) {
-            self.remember(key, id);
+            self.remember(key, id, |_| true);
         }
         for (prefix, wanting) in &self.prefixes {
             if key.starts_with(prefix) {
@@ -142,14 +151,21 @@ mod tests {
     #[test]
     fn who_has_read_a_key_is_told_once() {
         let mut table = Table::default();
-        table.remember(b"a", 1);
-        table.remember(b"a", 2);
-        table.remember(b"a", 1);
-        table.remember(b"b", 3);
+        table.remember(b"a", 1, |_| true);
+        table.remember(b"a", 2, |_| true);
+        table.remember(b"a", 1, |_| true);
+        table.remember(b"b", 3, |_| true);
         assert_eq!((table.len(), sorted(table.changed(b"a", None))), (2, vec![1, 2]));
         assert!(table.changed(b"a", None).is_empty());
-        table.remember(b"a", 1);
+        table.remember(b"a", 1, |_| true);
         assert_eq!(sorted(table.changed(b"a", None)), [1]);
+    }
+
+    #[test]
+    fn readers_that_have_left_do_not_add_up() {
+        let mut table = Table::default();
+        (1..1000).for_each(|id| table.remember(b"a", id, |id| id == 7));
+        assert_eq!((&table.changed(b"a", None)[..], table.bytes), (&[7, 999][..], 0));
     }
 
     #[test]
@@ -157,7 +173,7 @@ mod tests {
         let mut table = Table::default();
         table.want(b"user:", 1);
         table.want(b"", 2);
-        table.remember(b"user:7", 3);
+        table.remember(b"user:7", 3, |_| true);
         assert_eq!(sorted(table.changed(b"user:7", None)), [1, 2, 3]);
         assert_eq!(sorted(table.changed(b"user:7", None)), [1, 2]);
         assert_eq!(sorted(table.changed(b"use", None)), [2]);
@@ -170,12 +186,12 @@ mod tests {
     #[test]
     fn what_is_forgotten_is_told_of() {
         let mut table = Table::default();
-        table.remember(b"a", 1);
+        table.remember(b"a", 1, |_| true);
         assert_eq!(table.forget_beyond(Bounds { keys: 1, bytes: 1000 }), None);
         let none = Bounds { keys: 0, bytes: 0 };
         assert_eq!(table.forget_beyond(none), Some((Bytes::from_static(b"a"), Ids::from_slice(&[1]))));
         assert_eq!((table.forget_beyond(none), table.bytes), (None, 0));
-        table.remember(b"a", 1);
+        table.remember(b"a", 1, |_| true);
         drop(table.forget_all());
         assert_eq!(table.len(), 0);
     }
