@@ -99,3 +99,16 @@ fn copies_answer_reads_of_those_who_take_older_values() {
         assert!(moved.count() > 3);
     }
 }
+
+#[test]
+fn wait_does_not_ask_again_for_what_it_has_seen_on_all_copies() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(3, &["--consistency", "async"]);
+    let mut client = cluster.client(0);
+    let mut ask = |words: &str| client.call(words).expect("a reply");
+    (0..50).for_each(|number| assert!(ask(&format!("SET key:{number} 0")).is_ok()));
+    assert_eq!(ask("WAIT 1 10000"), Reply::Integer(1));
+    // Without a quorum no holder is given up.
+    (1..3).for_each(|index| cluster.pause(index));
+    assert_eq!(ask("WAIT 1 50"), Reply::Integer(1));
+}

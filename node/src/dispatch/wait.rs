@@ -1,7 +1,7 @@
 //! `WAIT`: how many replicas have this connection's writes?
 //!
 //! For: the answer of Redis in both modes. A strong write was on all holders before it was answered, so nothing
-//! is left to wait for; after weaker ones, the partitions that were written are asked.
+//! is left to wait for; after weaker ones, the partitions that were written since the last one are asked.
 //! Not here: what a write waits for by itself (`finish`).
 
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use crate::command::server;
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::net::clients::{Flag, Unblock};
+use crate::net::session::Session;
 use crate::node::Node;
 
 /// Longest pause before the copies are counted again.
@@ -39,8 +40,12 @@ pub(super) async fn run(
     };
     let until = limit.map(|limit| node.clock().now() + limit);
     asker.client.set_flag(Flag::Blocked, true);
+    let (mut count, mut counted_in) = (0, None);
     loop {
-        let count = copies(node, caller, asker, until).await;
+        let epoch = node.view_guard().map.epoch;
+        if counted_in.replace(epoch) != Some(epoch) || !asker.session.written.is_empty() {
+            count = copies(node, caller, asker, until).await;
+        }
         let is_over = until.is_some_and(|until| node.clock().now() >= until);
         let unblocked = asker.client.take_unblock();
         if unblocked == Some(Unblock::Error) {
@@ -59,22 +64,24 @@ pub(super) async fn run(
 
 /// Replicas that have everything this connection wrote, in the partition that has the fewest.
 async fn copies(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>, until: Option<Tick>) -> i64 {
-    let written: Vec<PartitionId> = asker.session.written.iter().copied().collect();
-    if written.is_empty() {
-        return fewest(&node.view(), 0..node.store().len() as PartitionId);
+    let Session { written, settled, .. } = asker.session;
+    if !written.is_empty() {
+        let soon = node.request_deadline();
+        let deadline = until.map_or(soon, |until| until.min(soon));
+        if are_settled(node, caller, &Vec::from_iter(written.iter().copied()), deadline).await {
+            settled.extend(std::mem::take(written));
+        }
     }
-    let soon = node.request_deadline();
-    let deadline = until.map_or(soon, |until| until.min(soon));
-    if !are_settled(node, caller, &written, deadline).await {
-        return written.iter().map(|&id| acknowledged(node, id)).min().unwrap_or(0);
-    }
-    fewest(&node.view(), written.into_iter())
+    let view = node.view();
+    let known =
+        written.iter().map(|&id| acknowledged(node, id)).chain(fewest(&view, settled.iter().copied()));
+    known.min().or_else(|| fewest(&view, 0..node.store().len() as PartitionId)).unwrap_or(0)
 }
 
 /// Holders beside the primary, in the partition that has the fewest.
-fn fewest(view: &View, partitions: impl Iterator<Item = PartitionId>) -> i64 {
+fn fewest(view: &View, partitions: impl Iterator<Item = PartitionId>) -> Option<i64> {
     let others = partitions.map(|id| view.row(id).holders.len().saturating_sub(1));
-    others.min().unwrap_or(0) as i64
+    others.min().map(|count| count as i64)
 }
 
 /// Whether all writes to these partitions are on all their holders, by the deadline.

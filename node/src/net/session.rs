@@ -71,8 +71,10 @@ pub struct Session {
     pub database: u8,
     /// What its writes wait for; `None`: what the node's settings say.
     pub consistency: Option<Consistency>,
-    /// Partitions to which it has written with the weaker promise.
+    /// Partitions to which it has written with the weaker promise, until a `WAIT` has seen that on all their holders.
     pub written: BTreeSet<PartitionId>,
+    /// Those of which one has.
+    pub settled: BTreeSet<PartitionId>,
     /// What it has queued since `MULTI`, and what it watches.
     pub transaction: Transaction,
     /// `EXEC` runs: its reply is not finished.
@@ -104,6 +106,7 @@ impl Session {
             database: 0,
             consistency: None,
             written: BTreeSet::new(),
+            settled: BTreeSet::new(),
             transaction: Transaction::default(),
             is_executing: false,
             tracking: None,
