@@ -19,6 +19,8 @@ use crate::executor::lock;
 
 /// What a message costs beside its bytes: its place in the queue and its share of an allocation.
 const FRAME_COST: usize = 64;
+/// A queue that was long keeps room for so many, which nobody counts.
+const KEPT_FRAMES: usize = 16;
 /// Bytes that may wait for one client where the operator has set no limit.
 const BYTES_MAX: usize = 1 << 30;
 
@@ -156,6 +158,10 @@ impl Outbox {
             taken += frame.len;
             frame.pieces.into_iter().for_each(|piece| out.push(piece));
         }
+        let needed = queue.frames.len().max(KEPT_FRAMES);
+        if queue.frames.capacity() > 4 * needed {
+            queue.frames.shrink_to(needed);
+        }
         if queue.bytes <= queue.soft {
             queue.over_since = None;
         }
@@ -210,6 +216,15 @@ mod tests {
         assert!(outbox.is_empty());
         assert_eq!((outbox.count(), outbox.bytes()), (0, 0));
         assert_eq!(outbox.append(write("d"), &LIMITS, second(1)), Appended::First);
+    }
+
+    #[test]
+    fn the_room_of_a_burst_goes_with_it() {
+        let outbox = Outbox::default();
+        (0..2000).for_each(|_| _ = outbox.append(frame(1), &LIMITS, second(1)));
+        assert_eq!(outbox.count(), 2000);
+        outbox.take(usize::MAX, &mut Rope::new());
+        assert_eq!(outbox.queue().frames.capacity(), KEPT_FRAMES);
     }
 
     #[test]

@@ -14,6 +14,8 @@ const SUBSCRIPTIONS_MAX: usize = 1 << 20;
 const NAMES_BYTES_MAX: usize = 64 << 20;
 /// What a subscription takes beside its name, bytes: as measured of one that is the only one of its channel.
 const SUBSCRIPTION_BYTES: usize = 448;
+/// A table with room for so many times its names is made anew, for which all who publish wait.
+const SPARSE_TIMES: usize = 32;
 
 /// What can be subscribed to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,6 +130,9 @@ impl<S: Clone> Registry<S> {
             if listeners.is_empty() {
                 topics.remove(name);
             }
+        }
+        if topics.capacity() > SPARSE_TIMES * topics.len().max(SPARSE_TIMES) {
+            topics.shrink_to(2 * topics.len());
         }
     }
 
