@@ -24,6 +24,8 @@ pub const PATH_MAX: usize = 8;
 const EFFECTS_PER_WATCHED: usize = 8;
 /// Watched places that are remembered at most: each new one is compared with all.
 const PLACES_MAX: usize = 256;
+/// A watch lasts for so many backlogs: it may begin behind effects that are not counted yet.
+const WATCHED_TIMES: u32 = 2;
 
 /// One copy's path and backlog.
 #[derive(Debug, Default)]
@@ -38,8 +40,8 @@ pub struct History {
     backlog_max: u32,
     /// Others may have copies that are to be brought up to date one day.
     is_kept: bool,
-    /// Somebody has watched a key since the process began.
-    is_watched: bool,
+    /// Effects after which the backlog no longer reaches back to where somebody began to watch.
+    watched_for: u32,
 }
 
 impl History {
@@ -95,15 +97,15 @@ impl History {
 
     /// Effects are remembered, or (where there is nobody who could have missed them) not.
     pub fn keep(&mut self, is_kept: bool) {
-        if self.is_kept && !is_kept && !self.is_watched {
+        if self.is_kept && !is_kept && self.watched_for == 0 {
             self.backlog = VecDeque::new();
         }
         self.is_kept = is_kept;
     }
 
-    /// A key is watched: from now on effects are remembered, whether or not others have copies.
+    /// A key is watched: effects are remembered, whether or not others have copies, for as long as they can lead back here.
     pub fn watch(&mut self) {
-        self.is_watched = true;
+        self.watched_for = self.backlog_max.saturating_mul(WATCHED_TIMES);
     }
 
     /// The same, for the key at a place from a `sequence` of this era on, which is not in the past. Of that place it tries to
@@ -145,8 +147,12 @@ impl History {
         if let Some(untouched) = &mut self.untouched {
             untouched.touch(place, last.sequence);
         }
+        if self.watched_for == 1 && !self.is_kept {
+            self.backlog = VecDeque::new();
+        }
+        self.watched_for = self.watched_for.saturating_sub(1);
         match place {
-            Some(place) if (self.is_kept || self.is_watched) && self.backlog_max > 0 => {
+            Some(place) if (self.is_kept || self.watched_for > 0) && self.backlog_max > 0 => {
                 self.remember(place);
             }
             _ => self.backlog.clear(),

@@ -183,3 +183,16 @@ fn a_backlog_that_is_forgotten_or_cut_gives_its_memory_back() {
     emptied.set_backlog_max(8);
     assert_eq!((full().memory_bytes(), forgotten.memory_bytes(), emptied.memory_bytes()), (4096, 0, 0));
 }
+
+#[test]
+fn without_copies_a_backlog_goes_once_no_watch_can_use_it() {
+    let mut history = History::new(32);
+    history.begin(Epoch(1));
+    history.watch();
+    let watched = history.position().unwrap();
+    let after = [32, 32].map(|steps| {
+        (0..steps).for_each(|place| history.step(Some(HashPosition::new(place))));
+        (history.since(watched).is_some(), history.memory_bytes() > 0)
+    });
+    assert_eq!(after, [(true, true), (false, false)]);
+}
