@@ -24,9 +24,13 @@ use super::{Names, bitmap, geo, list, sorted_set, stream};
 use crate::replication::effect::Reach;
 use crate::script::cache::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
-use crate::store::{Keyspace, ListRef, Source, ValueRef, integer};
+use crate::store::hash::PACKED_FIELDS_MAX;
+use crate::store::{Keyspace, Source, ValueRef, integer};
 
 mod memory;
+mod walks;
+
+pub use walks::{pop_nanos, search_nanos, trim_nanos};
 
 /// What takes so long is lengthy.
 pub const LENGTHY: Duration = Duration::from_millis(2);
@@ -44,6 +48,8 @@ const ORDERED: usize = 1500;
 const SKETCH_BYTE: usize = 8;
 /// How many times as long a change takes where the block of each item has to be copied first.
 const SHARED_TIMES: u32 = 40;
+/// With fewer arguments no walk through a packed hash for each takes long.
+const PASSING_ARGUMENTS_MIN: usize = LENGTHY_BYTES / (PACKED_FIELDS_MAX * COMPARED);
 /// Keys of a smaller partition are not looked at, bytes.
 const PARTITION_BYTES_MIN: usize = 64 << 10;
 /// A pattern with less behind its first `*` is taken for quick, bytes.
@@ -74,6 +80,8 @@ enum Cost {
     Payload,
     /// The HyperLogLogs of all its keys.
     Sketches,
+    /// Its arguments, and what it frees.
+    Trim,
     /// The list that it searches.
     Search,
     /// The collection of its first key, where it is cloned, or copies get it as a whole.
@@ -95,10 +103,12 @@ impl Cost {
     fn of(id: CommandId) -> Option<Self> {
         use CommandId::*;
         Some(match id {
-            SAdd | SRem | SMIsMember | XAdd | XDel | HDel | PfAdd | ZMScore | HTtl | HPTtl | HExpireTime
-            | HPExpireTime => Self::Arguments(ITEM),
+            SAdd | SRem | SMIsMember | HDel | PfAdd | ZMScore | HTtl | HPTtl | HExpireTime | HPExpireTime => {
+                Self::Arguments(ITEM)
+            }
+            LTrim | XTrim | XAdd => Self::Trim,
             ZAdd | ZIncrBy | GeoAdd | HSetEx => Self::Arguments(ORDERED / 2),
-            ZRem | GeoPos | GeoHash | XAck | XClaim | HExpire | HPExpire | HExpireAt | HPExpireAt
+            ZRem | GeoPos | GeoHash | XAck | XDel | XClaim | HExpire | HPExpire | HExpireAt | HPExpireAt
             | HPersist => Self::Arguments(ORDERED),
             HSet | HMSet | LPush | RPush | LPushX | RPushX | MSet | MSetNx | Del | Unlink | Exists
             | Touch => Self::Count,
@@ -218,7 +228,8 @@ impl Prospect<'_> {
 
     fn time_of(&self, cost: Cost) -> Duration {
         let repeated = if self.is_followed { repeated_bytes(self.spec.id, self.args) } else { 0 };
-        let time = Duration::from_nanos(self.nanos(cost).saturating_add(repeated) as u64);
+        let time =
+            Duration::from_nanos(self.nanos(cost).saturating_add(repeated + self.nanos_of_passing()) as u64);
         if time >= LENGTHY / SHARED_TIMES && self.changes_what_is_shared() {
             time * SHARED_TIMES
         } else {
@@ -256,6 +267,7 @@ impl Prospect<'_> {
         };
         match cost {
             Cost::Arguments(each) => args.len() * each + args.bytes(),
+            Cost::Trim => args.len() * ITEM + args.bytes() + self.nanos_of_trim().unwrap_or(0),
             Cost::Count => args.len() * ITEM,
             Cost::Fields(each) => args.len() * (each + self.value(1).map_or(0, ValueRef::copied_bytes_each)),
             Cost::Keys => {
@@ -320,6 +332,33 @@ impl Prospect<'_> {
                 if given < LENGTHY_BYTES && may_be() { LENGTHY_BYTES } else { given }
             }
             Cost::Unit => Unit::read(*args).map_or(0, |unit| self.nanos_of(unit)),
+        }
+    }
+
+    fn nanos_of_trim(&self) -> Option<usize> {
+        let (id, args) = (self.spec.id, self.args);
+        let begins_with_option = args[2].first().is_some_and(u8::is_ascii_alphabetic);
+        match (id == CommandId::LTrim || begins_with_option).then(|| self.value(1))?? {
+            ValueRef::List(list) => {
+                let (_, kept) = list::range(integer::parse(&args[2])?, integer::parse(&args[3])?, list.len());
+                // What goes as a whole is freed elsewhere.
+                (kept > 0).then(|| pop_nanos(list, list.len() - kept))
+            }
+            ValueRef::Stream(stream) if stream.item_bytes() >= LENGTHY_BYTES => {
+                Some(trim_nanos(stream, stream::trim_of(id, args)?))
+            }
+            _ => None,
+        }
+    }
+
+    /// To pass the other fields of a packed hash for each that it names, however small the partition is.
+    fn nanos_of_passing(&self) -> usize {
+        if self.args.len() < PASSING_ARGUMENTS_MIN || self.spec.group != Group::Hash {
+            return 0;
+        }
+        match self.keyspace.peek(self.names.at(self.args, 1), 0).map(|entry| entry.value()) {
+            Some(ValueRef::Hash(hash)) if !hash.is_table() => self.args.len() * hash.total() * COMPARED,
+            _ => 0,
         }
     }
 
@@ -436,13 +475,6 @@ impl Prospect<'_> {
     fn is_small(&self) -> bool {
         self.keyspace.table_bytes() < PARTITION_BYTES_MIN
     }
-}
-
-/// To search a list. Whether that `ends_soon` is asked only where it would be lengthy if not.
-#[must_use]
-pub fn search_nanos(list: ListRef<'_>, ends_soon: impl FnOnce() -> bool) -> usize {
-    let all = list.len() * COMPARED;
-    if all as u128 >= LENGTHY.as_nanos() && ends_soon() { ITEM } else { all }
 }
 
 #[cfg(test)]

@@ -90,7 +90,9 @@ use later::Reading;
 
 pub use allowance::Allowance;
 pub use later::Later;
-pub use lengthy::{LENGTHY, LENGTHY_BYTES, LENGTHY_ITEMS, Prospect, kept_places, search_nanos};
+pub use lengthy::{
+    LENGTHY, LENGTHY_BYTES, LENGTHY_ITEMS, Prospect, kept_places, pop_nanos, search_nanos, trim_nanos,
+};
 pub use looks::Looks;
 pub use names::Names;
 

@@ -13,9 +13,9 @@ use super::history::History;
 use super::message::{AHEAD_MAX, Body, Message};
 use crate::command::list::has_near;
 use crate::command::records::RECORD_BYTES;
-use crate::command::{LENGTHY, search_nanos};
+use crate::command::{LENGTHY, pop_nanos, search_nanos, trim_nanos};
 use crate::env::mistake::{Mistake, makes};
-use crate::store::xstream::StreamChange;
+use crate::store::xstream::{StreamChange, Trim, Until};
 use crate::store::{
     Change, Garbage, HashPosition, HashRange, Item, Keyspace, ListChange, MEMBER_BYTES, Partition, Role,
     Source, StringRef, ValueRef,
@@ -165,23 +165,34 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
         Effect::Carried { from, stays: true, .. } => {
             keyspace.peek(from, 0).map_or(0, |entry| entry.value().items() * CLONED_NANOS)
         }
-        Effect::Change { key, change: Change::List(ListChange::RemoveEqual { item, limit, from_back }) } => {
-            match keyspace.peek(key, 0).map(|entry| entry.value()) {
-                Some(ValueRef::List(list)) => search_nanos(list, || has_near(list, item, limit, from_back)),
-                _ => 0,
-            }
+        Effect::Change { key, change: change @ (Change::List(_) | Change::Stream(_)) } => {
+            keyspace.peek(key, 0).map_or(0, |entry| nanos_of(change, entry.value()))
         }
-        Effect::Removed { .. }
-        | Effect::Series { .. }
-        | Effect::Change {
-            change: Change::Stream(StreamChange::DestroyGroup { .. } | StreamChange::DeleteConsumer { .. }),
-            ..
-        } => usize::MAX,
+        Effect::Removed { .. } | Effect::Series { .. } => usize::MAX,
         _ => 0,
     };
     let effects = std::iter::from_fn(|| Effect::decode(&mut bytes).ok());
     count >= LENGTHY_EFFECTS
         || effects.map(nanos).fold(0, usize::saturating_add) as u128 >= LENGTHY.as_nanos()
+}
+
+fn nanos_of(change: Change<'_>, value: ValueRef<'_>) -> usize {
+    match (change, value) {
+        (Change::List(ListChange::RemoveEqual { item, limit, from_back }), ValueRef::List(list)) => {
+            search_nanos(list, || has_near(list, item, limit, from_back))
+        }
+        (
+            Change::List(ListChange::PopFront { count } | ListChange::PopBack { count }),
+            ValueRef::List(list),
+        ) => pop_nanos(list, count),
+        (Change::Stream(StreamChange::Trim(trimmed)), ValueRef::Stream(stream)) => {
+            trim_nanos(stream, Trim { until: Until::Id(trimmed.through), is_rough: false, limit: 0 })
+        }
+        (Change::Stream(StreamChange::DestroyGroup { .. } | StreamChange::DeleteConsumer { .. }), _) => {
+            usize::MAX
+        }
+        _ => 0,
+    }
 }
 
 /// What takes room in a long message.

@@ -265,3 +265,31 @@ fn few_changes_are_lengthy_while_a_copy_shares_the_collection() {
         bench.words("del c twin");
     }
 }
+
+#[test]
+fn bytes_that_are_freed_or_compared_count() {
+    let (mut bench, item) = (bench(), "v".repeat(4000));
+    for id in 1..5000 {
+        bench.words(&format!("rpush l {item}"));
+        bench.words(&format!("xadd x {id} f {item}"));
+    }
+    assert_pairs(
+        &bench,
+        &[
+            ("ltrim l 0 9", "ltrim l 0 4900"),
+            ("ltrim l -1 -1", "ltrim l 1 0"),
+            ("lrem l 0 none", &format!("lrem l -1 {item}")),
+            ("xtrim x maxlen 9", "xtrim x maxlen ~ 9 limit 100"),
+            ("xtrim x minid 4000", "xtrim x minid 100"),
+            ("xadd x maxlen 9 * f v", "xadd x maxlen 4999 * f v"),
+        ],
+    );
+}
+
+#[test]
+fn a_packed_hash_is_walked_for_each_field() {
+    let (mut bench, fields) = (bench(), numbers(1000, 1));
+    bench.words(&format!("hset packed{}", numbers(500, 2)));
+    bench.words(&format!("hset table{}", numbers(600, 2)));
+    assert_pairs(&bench, &[(&format!("hdel packed{fields}"), &format!("hdel table{fields}"))]);
+}

@@ -8,8 +8,9 @@ use korum_protocol::resp::Args;
 
 use super::ids;
 use super::read::Request;
+use super::trim::Options;
 use crate::command::args::is;
-use crate::store::xstream::{Group, StreamId};
+use crate::store::xstream::{Group, StreamId, Trim};
 use crate::store::{Stream, integer};
 
 /// Pending entries that are passed over in the time in which one is answered with.
@@ -46,6 +47,11 @@ pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, 
         XInfoStream => (stream.len() as usize).min(if args.len() > 3 { 10 } else { 2 }),
         _ => 0,
     }
+}
+
+/// How `XADD` or `XTRIM` trims.
+pub(in crate::command) fn trim_of(id: CommandId, args: &Args<'_>) -> Option<Trim> {
+    Options::parse(args, id == CommandId::XAdd).ok()?.0.trim
 }
 
 /// Of a group, or of one of its consumers.
