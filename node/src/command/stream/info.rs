@@ -10,6 +10,9 @@ use crate::command::args::{integer, is};
 use crate::store::Stream;
 use crate::store::xstream::{Consumer, Entry, Group, ID_BYTES, StreamId};
 
+/// The nodes of Redis' tree are counted for so many blocks; the others are taken to have as many each.
+const TREE_BLOCKS_MAX: usize = 256;
+
 /// What `XINFO HELP` lists.
 pub const INFO_HELP: &[&str] = &[
     "CONSUMERS <key> <groupname>",
@@ -54,7 +57,12 @@ pub fn xinfo_stream(call: &mut Call<'_>) {
 fn accounts(reply: &mut ReplyWriter<'_>, stream: &Stream) {
     number(reply, "length", stream.len());
     number(reply, "radix-tree-keys", stream.blocks() as u64);
-    number(reply, "radix-tree-nodes", tree_nodes(stream.block_ids()) as u64);
+    let nodes = tree_nodes(stream.block_ids().take(TREE_BLOCKS_MAX));
+    number(
+        reply,
+        "radix-tree-nodes",
+        (nodes * stream.blocks().max(TREE_BLOCKS_MAX) / TREE_BLOCKS_MAX) as u64,
+    );
     reply.bulk(b"last-generated-id");
     reply_id(reply, stream.last_id());
     reply.bulk(b"max-deleted-entry-id");

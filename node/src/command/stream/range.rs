@@ -52,7 +52,7 @@ fn range(call: &mut Call<'_>, is_back: bool) {
         };
         let limit = if count == 0 { usize::MAX } else { count };
         let most = stream.found.map_or(0, |stream| stream.most_between(start, end, limit));
-        let share = |stream: &Stream| Some(stream.excerpt(start, end));
+        let share = |stream: &Stream| Some(stream.excerpt(start, end, limit, is_back));
         stream.answer_from(most, share, move |stream, reply| match stream {
             None => reply.array(0),
             Some(stream) if is_back => reply_entries(reply, stream.range_back(start, end), count),

@@ -6,12 +6,14 @@ use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use crate::command::args::integer;
-use crate::command::{Call, Stop};
+use crate::command::{Call, LENGTHY_BYTES, Stop};
 use crate::store::keyspace::seconds;
 use crate::store::{Classes, StringRef, ValueRef};
 
 /// Of a string that is changed in place, parts of up to so many bytes are copied into their reply.
 const COPIED_BYTES_MAX: usize = 4 * HELD_BYTES_MIN;
+/// And up to this part of it, unless that would be lengthy.
+const COPIED_PART: usize = 8;
 
 /// Refuses a string that would be longer than the longest bulk string.
 fn check_length(len: usize, more: usize) -> Result<(), Stop> {
@@ -64,7 +66,8 @@ pub fn getrange(call: &mut Call<'_>) {
         let range = part(bytes.len(), start, end);
         // While a reply holds a part of a string, the next change copies all of it.
         let is_edited = matches!(string, Some(StringRef::Raw(_)));
-        if range.len() < if is_edited { COPIED_BYTES_MAX } else { HELD_BYTES_MIN } {
+        let copied_max = (bytes.len() / COPIED_PART).clamp(COPIED_BYTES_MAX, LENGTHY_BYTES);
+        if range.len() < if is_edited { copied_max } else { HELD_BYTES_MIN } {
             call.reply.bulk(&bytes[range]);
         } else if let Some(shared) = call.keyspace.share(place) {
             call.reply.bulk_held(&shared.slice(range));

@@ -210,11 +210,16 @@ impl Stream {
         self.account.entries
     }
 
-    /// What [`Self::range`] and [`Self::range_back`] need from `start` to `end`, to be read while others change the rest.
+    /// What [`Self::range`] needs for `limit` entries from `start` to `end`, or [`Self::range_back`] if it `is_back`: to be
+    /// read while others change the rest.
     #[must_use]
-    pub fn excerpt(&self, start: StreamId, end: StreamId) -> Self {
-        let mut blocks = Ordered::default();
-        for (first, block) in self.blocks_of(start, end) {
+    pub fn excerpt(&self, start: StreamId, end: StreamId, limit: usize, is_back: bool) -> Self {
+        let (mut all, mut blocks, mut entries) = (self.blocks_of(start, end), Ordered::default(), 0);
+        while entries < limit
+            && let Some((first, block)) = if is_back { all.next_back() } else { all.next() }
+        {
+            // Nothing of the nearest block may be in the range.
+            entries += if blocks.is_empty() { 0 } else { usize::from(block.len) };
             blocks.insert(*first, Arc::clone(block));
         }
         Self { blocks, ..Self::default() }

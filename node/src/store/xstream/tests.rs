@@ -174,6 +174,12 @@ impl Model {
         let found: Vec<_> = stream.range(start, end).map(owned).collect();
         assert_eq!(found, expected);
         let back: Vec<_> = stream.range_back(start, end).map(owned).collect();
+        for limit in [1, 30, 101] {
+            let [first, last] = [false, true].map(|is_back| stream.excerpt(start, end, limit, is_back));
+            assert!(first.range(start, end).map(owned).take(limit).eq(found.iter().take(limit).cloned()));
+            assert!(last.range_back(start, end).map(owned).take(limit).eq(back.iter().take(limit).cloned()));
+            assert!(first.blocks().max(last.blocks()) <= limit + 1);
+        }
         assert!(back.iter().rev().eq(expected.iter()));
         assert!(expected.first().is_none_or(|(id, _)| stream.get(*id).is_some()));
         let group = stream.group(GROUP).expect("it was created");
