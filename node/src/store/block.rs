@@ -47,6 +47,12 @@ impl<'a> From<PackedRef<'a>> for BlockRef<'a> {
 }
 
 impl Block {
+    /// Is an item equal to this one? It is looked for from either end.
+    pub(super) fn has(&self, item: &[u8], from_back: bool) -> bool {
+        let (mut items, is_equal) = (self.as_ref().iter(), |found: Item<'_>| found.bytes() == item);
+        if from_back { items.rev().any(is_equal) } else { items.any(is_equal) }
+    }
+
     /// As [`Packed::remove_equal`], where one item at least is equal: so a long one goes.
     pub(super) fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
         self.long = None;
@@ -79,6 +85,11 @@ impl Block {
 impl<'a> BlockRef<'a> {
     pub(super) fn get(self, index: usize) -> Option<Item<'a>> {
         self.long.filter(|_| index == 0).map(Item::Held).or_else(|| self.packed.get(index).map(Item::Plain))
+    }
+
+    /// The items from this index on.
+    pub(super) fn tail(self, index: usize) -> Self {
+        Self { packed: self.packed.tail(index), long: self.long.filter(|_| index == 0) }
     }
 
     pub(super) fn iter(self) -> impl DoubleEndedIterator<Item = Item<'a>> {

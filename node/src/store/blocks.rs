@@ -9,6 +9,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
+
 use super::block::{Block, BlockRef};
 use super::gather::{Mover, Scattered};
 use super::item::Item;
@@ -20,6 +22,9 @@ pub const BLOCK_BYTES: usize = 8 << 10;
 /// Two neighbours of at most so many bytes together become one. Less than [`BLOCK_BYTES`], so that what was put
 /// together is not taken apart by the next item.
 const MERGED_BYTES: usize = BLOCK_BYTES * 3 / 4;
+
+/// So many blocks are tidied one by one: each that goes moves up to half of the row.
+const TIDIED_MAX: usize = 64;
 
 /// A sequence of byte strings. A clone shares blocks with the original, as long as neither changes them.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +42,7 @@ impl From<Packed> for Blocks {
     fn from(block: Packed) -> Self {
         let mut blocks = Self::default();
         if !block.is_empty() {
-            blocks.put_block(0, block.into());
+            blocks.put_block(0, Arc::new(block.into()));
         }
         blocks
     }
@@ -64,10 +69,10 @@ impl Blocks {
             + self.row.capacity() * size_of::<usize>()
     }
 
-    /// The blocks, in order.
+    /// The blocks from this one on, in order.
     #[must_use]
-    pub(super) fn row(&self) -> impl DoubleEndedIterator<Item = BlockRef<'_>> {
-        self.row.iter().map(|block| Block::as_ref(block))
+    pub(super) fn row(&self, first: usize) -> impl DoubleEndedIterator<Item = BlockRef<'_>> {
+        self.row.range(first..).map(|block| Block::as_ref(block))
     }
 
     /// All items, of which none is long, in one block.
@@ -78,7 +83,7 @@ impl Blocks {
         all
     }
 
-    /// The block and the place in it of the item with this index, which is below `Self::len`; from the nearer end.
+    /// The block and the place in it of the item with this index, from the nearer end; beyond the last block's items if there is none.
     #[must_use]
     pub fn locate(&self, index: usize) -> (usize, usize) {
         if index < self.len / 2 {
@@ -125,17 +130,17 @@ impl Blocks {
         if self.has_room(block, &item) {
             return self.edit(block, |items| items.packed.insert(offset, [&item]));
         }
-        let new = Block::from(item);
+        let new = Arc::new(Block::from(item));
         if self.row.is_empty() || offset == 0 {
             return self.put_block(block, new);
         }
         if offset < self.row[block].len() {
             let rest = self.edit(block, |items| items.packed.split_off(offset));
-            self.put_block(block + 1, rest.into());
+            self.put_block(block + 1, Arc::new(rest.into()));
         }
         self.put_block(block + 1, new);
-        // What was taken apart may now have room for the item on either side.
-        self.tidy(block + 1);
+        // What was taken apart may now have room for the item, or for its other neighbours.
+        (block..block + 3).rev().for_each(|block| self.tidy(block));
     }
 
     /// Puts another item in the place of the one with this index, if there is one.
@@ -186,24 +191,24 @@ impl Blocks {
 
     /// Removes the items that are equal to `item`, at most `limit`: the first ones, or the last ones.
     pub fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
-        let (mut left, mut touched) = (limit, Vec::new());
+        let (mut left, mut touched) = (limit, SmallVec::<[usize; 4]>::new());
         for step in 0..self.row.len() {
             if left == 0 {
                 break;
             }
             let block = if from_back { self.row.len() - 1 - step } else { step };
-            let equal = Block::as_ref(&self.row[block]).iter().filter(|found| found.bytes() == item).count();
-            if equal == 0 {
-                continue;
+            if self.row[block].has(item, from_back) {
+                let before = self.len;
+                self.edit(block, |items| items.remove_equal(item, left, from_back));
+                touched.push(block);
+                left -= before - self.len;
             }
-            self.edit(block, |items| items.remove_equal(item, left, from_back));
-            touched.push(block);
-            left -= equal.min(left);
         }
-        match touched[..] {
-            [] => {}
-            [block] => self.tidy(block),
-            _ => self.tidy_all(),
+        if touched.len() > TIDIED_MAX {
+            self.tidy_all();
+        } else {
+            touched.sort_unstable();
+            touched.into_iter().rev().for_each(|block| self.tidy(block));
         }
         self.shrink();
     }
@@ -214,8 +219,10 @@ impl Blocks {
 
     /// Changes a block, with the accounts.
     fn edit<R>(&mut self, block: usize, edit: impl FnOnce(&mut Block) -> R) -> R {
-        let items = Arc::make_mut(&mut self.row[block]);
+        // Before it may be cloned: a clone has less room.
+        let items = &mut self.row[block];
         let (len, bytes, heap) = (items.len(), items.bytes(), items.heap_bytes());
+        let items = Arc::make_mut(items);
         let result = edit(items);
         self.len = self.len + items.len() - len;
         self.bytes = self.bytes + items.bytes() - bytes;
@@ -223,11 +230,11 @@ impl Blocks {
         result
     }
 
-    fn put_block(&mut self, block: usize, items: Block) {
+    fn put_block(&mut self, block: usize, items: Arc<Block>) {
         self.len += items.len();
         self.bytes += items.bytes();
         self.heap += items.heap_bytes();
-        self.row.insert(block, Arc::new(items));
+        self.row.insert(block, items);
     }
 
     fn drop_block(&mut self, block: usize) -> Arc<Block> {
@@ -240,9 +247,8 @@ impl Blocks {
 
     /// Drops an empty block; puts a small one together with its neighbours.
     fn tidy(&mut self, block: usize) {
-        if self.row[block].is_empty() {
+        if self.row.get(block).is_some_and(|items| items.is_empty()) {
             self.drop_block(block);
-            return;
         }
         for first in [block, block.wrapping_sub(1)] {
             let both = self.row.get(first).zip(self.row.get(first.wrapping_add(1)));
@@ -262,7 +268,7 @@ impl Blocks {
                 Some(last) if last.bytes() + items.bytes() <= MERGED_BYTES => {
                     self.edit(self.row.len() - 1, |last| last.packed.append(&items.packed));
                 }
-                _ => self.put_block(self.row.len(), Arc::unwrap_or_clone(items)),
+                _ => self.put_block(self.row.len(), items),
             }
         }
     }

@@ -264,6 +264,13 @@ impl Open<'_> {
         change.apply(self.value);
         self.is_changed = true;
     }
+
+    /// The sorted set that it is, to be changed at once; `None` while single changes may have to be followed (`parts`).
+    pub(super) fn sorted_set_mut(&mut self) -> Option<&mut SortedSet> {
+        let (Value::SortedSet(set), []) = (&mut *self.value, &self.leaving[..]) else { return None };
+        self.is_changed = true;
+        Some(set)
+    }
 }
 
 impl Keyspace {

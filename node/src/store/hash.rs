@@ -11,7 +11,7 @@ use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::members::Members;
-use super::packed::{Packed, fits_flat};
+use super::packed::{Packed, fits_flat, fits_flat_again};
 use super::text::Account;
 use deadlines::Deadlines;
 use field::Field;
@@ -197,7 +197,12 @@ impl Hash {
             Form::Packed(items) if let Some(index) = index(items) => items.remove(2 * index, 2),
             Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 2),
             Form::Packed(_) | Form::Flat(_) => {}
-            Form::Table(table) => table.delete(field),
+            Form::Table(table) => {
+                table.delete(field);
+                if fits_flat_again(table.fields.len(), table.texts.lengths) {
+                    self.form = Form::Flat(self.view().all().flat_map(<[_; 2]>::from).collect());
+                }
+            }
         }
     }
 

@@ -142,10 +142,11 @@ impl<'a> ListRef<'a> {
         }
     }
 
-    fn blocks(self) -> impl DoubleEndedIterator<Item = BlockRef<'a>> {
+    /// From this one on; one that is packed has only the first.
+    fn blocks(self, first: usize) -> impl DoubleEndedIterator<Item = BlockRef<'a>> {
         let (packed, row) = match self.0 {
             FormRef::Packed(packed) => (Some(packed.into()), None),
-            FormRef::Blocks(blocks) => (None, Some(blocks.row())),
+            FormRef::Blocks(blocks) => (None, Some(blocks.row(first))),
         };
         packed.into_iter().chain(row.into_iter().flatten())
     }
@@ -154,11 +155,10 @@ impl<'a> ListRef<'a> {
     pub fn items_from(self, start: usize) -> impl Iterator<Item = Item<'a>> {
         let (block, offset) = match self.0 {
             FormRef::Packed(_) => (0, start),
-            FormRef::Blocks(blocks) if start < blocks.len() => blocks.locate(start),
-            FormRef::Blocks(_) => (usize::MAX, 0),
+            FormRef::Blocks(blocks) => blocks.locate(start),
         };
-        let from_here = self.blocks().skip(block).enumerate();
-        from_here.flat_map(move |(at, items)| items.iter().skip(if at == 0 { offset } else { 0 }))
+        let from_here = self.blocks(block).enumerate();
+        from_here.flat_map(move |(at, items)| items.tail(if at == 0 { offset } else { 0 }).iter())
     }
 
     /// The items, in order; from either end.
@@ -168,7 +168,7 @@ impl<'a> ListRef<'a> {
 
     /// The same, to be answered with.
     pub fn items(self) -> impl DoubleEndedIterator<Item = Item<'a>> {
-        self.blocks().flat_map(BlockRef::iter)
+        self.blocks(0).flat_map(BlockRef::iter)
     }
 
     /// Bytes of all items with their lengths.

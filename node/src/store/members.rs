@@ -20,6 +20,7 @@ use hashbrown::HashTable;
 use smallvec::SmallVec;
 
 use super::gather::{Mover, Scattered};
+use super::growth::reserve_one;
 use crate::executor::pause_in_freeing;
 
 /// Items of a block. With more, blocks would stand in larger pages of the allocator, which seldom become free as a whole.
@@ -273,7 +274,9 @@ impl<T: Named + Clone> Members<T> {
         if index.is_multiple_of(BLOCK_ITEMS) {
             self.blocks.push(Arc::default());
         }
-        Arc::make_mut(&mut self.blocks[index / BLOCK_ITEMS]).push(item);
+        let block = Arc::make_mut(&mut self.blocks[index / BLOCK_ITEMS]);
+        reserve_one(block);
+        block.push(item);
         index
     }
 
@@ -354,6 +357,7 @@ mod tests {
     }
 
     fn check(members: &Members<Item>) {
+        assert!(members.blocks.iter().all(|block| block.capacity() <= BLOCK_ITEMS));
         let places = &members.places;
         assert_eq!(places.tables.iter().map(|table| table.len()).sum::<usize>(), members.len());
         assert_eq!(
@@ -373,6 +377,7 @@ mod tests {
         ) {
             let (mut members, mut model) = (Members::<Item>::default(), Vec::<u32>::new());
             for (is_removed, first, count) in runs {
+                let _sharing = members.clone();
                 for number in first..first + count {
                     let found = members.find(&name(number));
                     prop_assert_eq!(found.and_then(|index| members.get(index)).map(|item| item.1), found.map(|_| number));

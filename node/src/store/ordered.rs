@@ -13,6 +13,7 @@ use std::ops::{Bound, RangeBounds};
 
 use super::allocator::fitting;
 use super::gather::Mover;
+use super::growth::{clone_with_room, reserve_one};
 
 /// Most items of a block: the longest still make a short allocation.
 const BLOCK_ITEMS: usize = 64;
@@ -198,7 +199,7 @@ impl<K, V> Ordered<K, V> {
     fn put(&mut self, spot: Spot, item: (K, V)) {
         match &mut self.0 {
             Form::One(items) if items.len() < BLOCK_ITEMS => {
-                items.reserve_exact((items.len() + 1).next_power_of_two() - items.len());
+                reserve_one(items);
                 items.insert(spot.offset, item);
             }
             Form::One(items) => {
@@ -312,16 +313,12 @@ impl<K, V> Default for Ordered<K, V> {
 
 impl<K: Clone, V: Clone> Clone for Ordered<K, V> {
     fn clone(&self) -> Self {
-        let copy = |items: &Vec<(K, V)>| {
-            let mut copy = Vec::with_capacity(items.capacity());
-            copy.extend_from_slice(items);
-            copy
-        };
         Self(match &self.0 {
-            Form::One(items) => Form::One(copy(items)),
-            Form::Many(row) => {
-                Form::Many(Box::new(Row { blocks: row.blocks.iter().map(copy).collect(), len: row.len }))
-            }
+            Form::One(items) => Form::One(clone_with_room(items)),
+            Form::Many(row) => Form::Many(Box::new(Row {
+                blocks: row.blocks.iter().map(clone_with_room).collect(),
+                len: row.len,
+            })),
         })
     }
 }

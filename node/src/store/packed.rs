@@ -25,6 +25,11 @@ pub(super) fn fits_flat(groups: usize, bytes: usize) -> bool {
     groups <= FLAT_GROUPS_MAX && bytes <= FLAT_BYTES_MAX
 }
 
+/// Has a hash table shrunk so far that it is to be flat again? The next few items leave it so.
+pub(super) fn fits_flat_again(groups: usize, bytes: usize) -> bool {
+    fits_flat(2 * groups, 2 * bytes)
+}
+
 /// A sequence of byte strings. Equal if the items are.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Packed {
@@ -126,6 +131,20 @@ impl<'a> PackedRef<'a> {
     #[must_use]
     pub fn get(self, index: usize) -> Option<&'a [u8]> {
         self.place(index).map(|(_, content)| &self.bytes[content])
+    }
+
+    /// The pair with this number, of items that stand in pairs.
+    #[must_use]
+    pub fn pair(self, number: usize) -> Option<(&'a [u8], &'a [u8])> {
+        let mut items = self.tail(2 * number).iter();
+        items.next().zip(items.next())
+    }
+
+    /// The items from this index on, which is found from the nearer end.
+    #[must_use]
+    pub fn tail(self, index: usize) -> Self {
+        self.place(index)
+            .map_or(Self::EMPTY, |(start, _)| Self::new(&self.bytes[start..], self.len() - index))
     }
 
     /// The number of the group that begins with an item, of groups of so many.
@@ -284,22 +303,25 @@ impl Packed {
 
     /// Removes the items that are equal to `item`, at most `limit` of them: the first ones, or the last ones.
     pub fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
-        let equal = || self.iter().filter(|found| are_equal(found, item)).count();
-        let first = if from_back { equal().saturating_sub(limit) } else { 0 };
-        let (gone, mut seen) = (first..first.saturating_add(limit), 0);
-        let (mut from, mut to) = (0, 0);
-        while seen < gone.end && from < self.bytes.len() {
+        let (mut from, mut left) = (0, limit);
+        if from_back {
+            let mut items = self.iter();
+            items.by_ref().rev().filter(|found| are_equal(found, item)).take(limit).for_each(drop);
+            from = items.back;
+        }
+        let mut to = from;
+        while left > 0 && from < self.bytes.len() {
             let found = PackedRef::new(&self.bytes[from..], 1).iter().next().expect("an item begins there");
-            let (is_equal, bytes) = (are_equal(found, item), item_bytes(found.len()));
-            if is_equal && gone.contains(&seen) {
-                self.len -= 1;
+            let bytes = item_bytes(found.len());
+            if are_equal(found, item) {
+                (self.len, left) = (self.len - 1, left - 1);
             } else {
                 if to < from {
                     self.bytes.copy_within(from..from + bytes, to);
                 }
                 to += bytes;
             }
-            (from, seen) = (from + bytes, seen + usize::from(is_equal));
+            from += bytes;
         }
         self.splice(to, from - to, 0);
     }

@@ -3,10 +3,12 @@
 //! For: removing any number of them, one after the other and in the same way on all copies, without a list of their names.
 //! Not here: which ones a command takes, and whether copies are told their names (`command::removal`).
 
+use std::ops::Range;
+
 use korum_protocol::placement::hash::sm;
 
-use super::collection::{Change, Kind, Open};
-use super::item::OwnedItem;
+use super::collection::{Change, Collection, Kind, Open};
+use super::item::{Item, OwnedItem};
 use super::score::Score;
 use super::set::{Set, SetChange};
 use super::sorted_set::{SortedSet, SortedSetChange};
@@ -71,8 +73,7 @@ impl Pick {
         let at_index = |index| Some(Picked { member: open.view::<Set>()?.member_at(index)?, score: None });
         let at_rank = |rank| {
             let set = open.view::<SortedSet>().filter(|set| rank < set.len())?;
-            let (member, score) = set.upwards(rank).next()?;
-            Some(Picked { member: member.into(), score: Some(score) })
+            set.upwards(rank).next().map(Picked::ranked)
         };
         match self {
             Self::Rank(rank) => at_rank(rank),
@@ -84,6 +85,10 @@ impl Pick {
 }
 
 impl Picked {
+    fn ranked((member, score): (Item<'_>, Score)) -> Self {
+        Self { member: member.into(), score: Some(score) }
+    }
+
     /// What removes it.
     #[must_use]
     pub fn removal(&self) -> Change<'_> {
@@ -98,12 +103,36 @@ impl Picked {
 impl Picks {
     /// Removes them; false if there are fewer. `see` is shown each, with the picks that begin at it.
     pub fn remove(self, open: &mut Open<'_>, mut see: impl FnMut(&Picked, Self)) -> bool {
+        if let Some(ranks) = self.packed_ranks(open)
+            && let Some(set) = open.sorted_set_mut()
+        {
+            let counts = (1..=self.count).rev();
+            let show = |(count, pair)| see(&Picked::ranked(pair), Self { count, ..self });
+            if self.pick == Pick::Highest {
+                counts.zip(set.view().downwards(ranks.end - 1)).for_each(show);
+            } else {
+                counts.zip(set.view().upwards(ranks.start)).for_each(show);
+            }
+            set.cut(ranks);
+            return true;
+        }
         for count in (1..=self.count).rev() {
             let Some(picked) = self.pick.of(open) else { return false };
             open.change(&picked.removal());
             see(&picked, Self { count, ..self });
         }
         true
+    }
+
+    /// Their ranks, if they are all there in a packed sorted set, in which each would have to be walked to.
+    fn packed_ranks(self, open: &Open<'_>) -> Option<Range<usize>> {
+        let len = open.view::<SortedSet>().filter(|set| !set.is_table() && self.count > 0)?.len();
+        let highest = len.checked_sub(self.count)?;
+        match self.pick {
+            Pick::Rank(rank) if rank <= highest => Some(rank..rank + self.count),
+            Pick::Highest => Some(highest..len),
+            Pick::Rank(_) | Pick::Drawn(_) | Pick::Index(_) => None,
+        }
     }
 }
 

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use super::gather::{Mover, Scattered};
+use super::growth::clone_with_room;
 use super::near;
 use super::score::Score;
 
@@ -34,7 +35,6 @@ pub struct Ranked {
 #[derive(Clone, Debug, Default)]
 pub struct Ranks {
     chunks: Vec<Arc<Chunk>>,
-    len: usize,
     blocks: usize,
 }
 
@@ -45,7 +45,7 @@ struct Chunk {
     blocks: Vec<Block>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Block {
     /// As in `items`, which a search would have to fetch for each block that it asks.
     last: Ranked,
@@ -88,6 +88,17 @@ impl Block {
         self.last = self.items.last().copied().unwrap_or(self.last);
         result
     }
+}
+
+impl Clone for Block {
+    fn clone(&self) -> Self {
+        Self { last: self.last, items: clone_with_room(&self.items) }
+    }
+}
+
+/// The later one of two neighbours in a row, of which one stands `at` this place, that together are at most half `full`.
+fn joining<T>(row: &[T], at: usize, len: impl Fn(&T) -> usize, full: usize) -> Option<usize> {
+    (at.max(1)..row.len().min(at + 2)).find(|&later| len(&row[later - 1]) + len(&row[later]) <= full / 2)
 }
 
 impl Ranks {
@@ -149,12 +160,6 @@ impl Ranks {
         self.chunks.first().map(|chunk| chunk.blocks[0].items[0].score)
     }
 
-    /// The item with this rank.
-    #[must_use]
-    pub fn get(&self, rank: usize) -> Option<u32> {
-        self.spot(rank).map(|spot| self.chunks[spot.chunk].blocks[spot.block].items[spot.offset].item)
-    }
-
     /// The items from `rank` on, upwards.
     pub fn upwards(&self, rank: usize) -> impl Iterator<Item = u32> {
         let spot = self.spot(rank);
@@ -187,7 +192,7 @@ impl Ranks {
     pub fn insert(&mut self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) {
         let Some(Spot { chunk: at, block, offset }) = self.find(is_before) else {
             let blocks = vec![Block { last: item, items: vec![item] }];
-            *self = Self { chunks: vec![Arc::new(Chunk { len: 1, blocks })], len: 1, blocks: 1 };
+            *self = Self { chunks: vec![Arc::new(Chunk { len: 1, blocks })], blocks: 1 };
             return;
         };
         let chunk = Arc::make_mut(&mut self.chunks[at]);
@@ -201,7 +206,6 @@ impl Ranks {
             self.blocks += 1;
         }
         chunk.len += 1;
-        self.len += 1;
         if chunk.blocks.len() > CHUNK_BLOCKS_MAX {
             let blocks =
                 chunk.blocks.split_off(if is_last { CHUNK_BLOCKS_MAX } else { CHUNK_BLOCKS_MAX / 2 });
@@ -219,39 +223,33 @@ impl Ranks {
     }
 
     /// Removes the first item for which `is_before` is not true.
-    pub fn remove(&mut self, is_before: impl FnMut(Ranked) -> bool) -> Option<u32> {
-        let spot = self.find(is_before)?;
-        let chunk = Arc::make_mut(&mut self.chunks[spot.chunk]);
-        let block = &mut chunk.blocks[spot.block];
-        if spot.offset >= block.len() {
-            return None;
+    pub fn remove(&mut self, is_before: impl FnMut(Ranked) -> bool) {
+        let Some(Spot { chunk: at, block, offset }) = self.find(is_before) else { return };
+        let Chunk { len, blocks } = Arc::make_mut(&mut self.chunks[at]);
+        if offset >= blocks[block].len() {
+            return;
         }
-        let item = block.edit(|items| items.remove(spot.offset));
-        chunk.len -= 1;
-        self.len -= 1;
-        let left = block.len();
-        let next = chunk.blocks.get(spot.block + 1).map(Block::len);
-        if left == 0 {
-            chunk.blocks.remove(spot.block);
-            self.blocks -= 1;
-        } else if next.is_some_and(|next| left + next <= BLOCK_ITEMS_MAX / 2) {
-            let next = chunk.blocks.remove(spot.block + 1);
-            chunk.blocks[spot.block].edit(|items| items.extend_from_slice(&next.items));
-            self.blocks -= 1;
+        blocks[block].edit(|items| items.remove(offset));
+        *len -= 1;
+        if blocks[block].items.is_empty() {
+            blocks.remove(block);
+        } else if let Some(later) = joining(blocks, block, Block::len, BLOCK_ITEMS_MAX) {
+            let next = blocks.remove(later);
+            blocks[later - 1].edit(|items| items.extend_from_slice(&next.items));
+        } else {
+            return;
         }
-        self.tidy(spot.chunk);
-        Some(item.item)
+        self.blocks -= 1;
+        self.tidy(at);
     }
 
-    /// Ends a chunk without blocks, and joins a small one with the next.
-    fn tidy(&mut self, chunk: usize) {
-        let left = self.chunks[chunk].blocks.len();
-        let next = self.chunks.get(chunk + 1).map(|next| next.blocks.len());
-        if left == 0 {
-            self.chunks.remove(chunk);
-        } else if next.is_some_and(|next| left + next <= CHUNK_BLOCKS_MAX / 2) {
-            let next = self.chunks.remove(chunk + 1);
-            let (chunk, next) = (Arc::make_mut(&mut self.chunks[chunk]), Arc::unwrap_or_clone(next));
+    /// Ends a chunk without blocks, and joins a small one with a neighbour.
+    fn tidy(&mut self, at: usize) {
+        if self.chunks[at].blocks.is_empty() {
+            self.chunks.remove(at);
+        } else if let Some(later) = joining(&self.chunks, at, |chunk| chunk.blocks.len(), CHUNK_BLOCKS_MAX) {
+            let next = Arc::unwrap_or_clone(self.chunks.remove(later));
+            let chunk = Arc::make_mut(&mut self.chunks[later - 1]);
             chunk.len += next.len;
             chunk.blocks.extend(next.blocks);
         }
@@ -261,7 +259,7 @@ impl Ranks {
     fn check(&self) {
         let blocks: Vec<_> = self.chunks.iter().flat_map(|chunk| &chunk.blocks).collect();
         assert!(blocks.iter().all(|block| (1..=BLOCK_ITEMS_MAX).contains(&block.len())));
-        assert!(blocks.len() == 1 || blocks.iter().all(|block| block.items.capacity() >= BLOCK_ITEMS_MAX));
+        assert!(blocks.len() == 1 || blocks.iter().all(|block| block.items.capacity() == BLOCK_ITEMS_MAX));
         assert!(
             blocks.iter().all(|block| block.items.last().is_some_and(|last| last.item == block.last.item))
         );
@@ -269,7 +267,6 @@ impl Ranks {
         assert!(
             self.chunks.iter().all(|chunk| chunk.len == chunk.blocks.iter().map(Block::len).sum::<usize>())
         );
-        assert_eq!(self.len, self.chunks.iter().map(|chunk| chunk.len).sum::<usize>());
         assert_eq!(self.blocks, blocks.len());
     }
 }

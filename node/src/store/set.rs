@@ -14,7 +14,7 @@ use super::integer;
 use super::item::{Item, OwnedItem};
 use super::member::Member;
 use super::members::Members;
-use super::packed::{Packed, PackedRef, fits_flat};
+use super::packed::{Packed, PackedRef, fits_flat, fits_flat_again};
 use super::text::Account;
 use super::value::{StringRef, ValueRef};
 
@@ -416,7 +416,12 @@ impl Set {
             Form::Packed(items) if let Some(index) = index(items) => items.remove(index, 1),
             Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 1),
             Form::Packed(_) | Form::Flat(_) => {}
-            Form::Table(table) => table.remove(member),
+            Form::Table(table) => {
+                table.remove(member);
+                if fits_flat_again(table.members.len(), table.texts.lengths) {
+                    self.0 = Form::Flat(table.members.iter().map(|member| &member[..]).collect());
+                }
+            }
         }
     }
 

@@ -8,6 +8,8 @@
 
 mod view;
 
+use std::ops::Range;
+
 pub use self::view::SortedSetRef;
 use super::collection::Collection;
 use super::gather::{Mover, Scattered};
@@ -75,7 +77,7 @@ fn score_of(item: &[u8]) -> Score {
 
 /// The pairs of a packed set from `rank` on.
 fn packed_upwards(packed: PackedRef<'_>, rank: usize) -> impl Iterator<Item = Pair<'_>> {
-    let mut items = packed.iter().skip(2 * rank);
+    let mut items = packed.tail(rank.saturating_mul(2)).iter();
     std::iter::from_fn(move || Some((items.next()?, score_of(items.next()?))))
 }
 
@@ -230,6 +232,13 @@ impl SortedSet {
                 }
             }
             Form::Table(table) => table.remove(member),
+        }
+    }
+
+    /// Removes the members of these ranks, if it is packed.
+    pub(super) fn cut(&mut self, ranks: Range<usize>) {
+        if let Form::Packed(packed) = &mut self.0 {
+            packed.remove(2 * ranks.start, 2 * ranks.len());
         }
     }
 

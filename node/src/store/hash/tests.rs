@@ -50,10 +50,11 @@ proptest! {
 
     #[test]
     fn a_flat_one_has_the_order_of_a_table(steps in proptest::collection::vec((0..3u8, 0..20u16, 0..90usize), 1..200)) {
-        let mut both = [Hash::table(), Hash { form: Form::Table(Box::default()), deadlines: None }];
+        let mut both = [Hash::table(), Hash::table()];
         for (kind, field, length) in steps {
             let (field, value) = (&name(field)[..], &vec![kind; length][..]);
             let change = if kind == 0 { HashChange::Delete { field } } else { HashChange::Set { field, value: value.into() } };
+            both[1].unpack();
             let [flat, table] = both.each_mut().map(|hash| {
                 hash.apply(&change);
                 let hash = hash.view();
@@ -86,4 +87,12 @@ proptest! {
         }
         prop_assert!(hash.view().iter().all(|(field, _)| seen.iter().any(|seen| seen == field)));
     }
+}
+
+#[test]
+fn a_table_of_which_little_is_left_is_small_again() {
+    let mut hash = Hash::default();
+    (0..700).for_each(|number| hash.set(&name(number), b"v".into()));
+    (3..700).for_each(|number| hash.delete(&name(number)));
+    assert_eq!((hash.view().small().is_some(), hash.view().encoding()), (true, "hashtable"));
 }

@@ -181,7 +181,7 @@ impl<'a> HashRef<'a> {
     fn at(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
         match self.form {
             FormRef::Packed(packed) | FormRef::Flat(packed) => {
-                packed.get(2 * index).zip(packed.get(2 * index + 1).map(Item::Plain))
+                packed.pair(index).map(|(field, value)| (field, Item::Plain(value)))
             }
             FormRef::Table(table) => table.fields.get(index).map(Field::parts),
         }

@@ -103,6 +103,7 @@ proptest! {
     fn it_behaves_like_a_deque(steps in proptest::collection::vec(step(), 1..200)) {
         let (mut list, mut model) = (List::default(), Model::default());
         for step in steps {
+            let _sharing = model.len().is_multiple_of(3).then(|| list.clone());
             list.apply(&change(&step));
             change_model(&mut model, step);
             check(&list, &model);
@@ -134,4 +135,24 @@ fn items_of_one_byte_fill_blocks_from_both_ends() {
     list.apply(&ListChange::PopBack { count: 19_990 });
     assert_eq!((list.view().len(), list.view().encoding()), (20, "listpack"));
     assert_eq!(list.view().get(0), Some(&9u32.to_le_bytes()[..]));
+}
+
+#[test]
+fn what_is_inserted_or_removed_in_one_place_leaves_no_tiny_blocks() {
+    let (mut list, item, long) = (List::default(), Item::Plain(b"12345678"), &[7; BLOCK_BYTES][..]);
+    let check =
+        |list: &List| assert!(list.heap_bytes() < list.view().item_bytes() * 3 / 2, "{}", list.heap_bytes());
+    (0..2000).for_each(|_| list.apply(&ListChange::PushBack { item }));
+    (1..5000).for_each(|index| list.apply(&ListChange::Insert { index, item }));
+    check(&list);
+    for at_once in [1, 2, 100] {
+        for _ in 0..2000 / at_once {
+            [long.into(), item]
+                .repeat(at_once)
+                .into_iter()
+                .for_each(|item| list.apply(&ListChange::PushBack { item }));
+            list.apply(&ListChange::RemoveEqual { item: long, limit: at_once, from_back: true });
+        }
+        check(&list);
+    }
 }

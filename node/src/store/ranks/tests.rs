@@ -12,16 +12,13 @@ fn ranked(item: u32) -> Ranked {
 
 fn compare(ranks: &Ranks, model: &BTreeSet<u32>) -> Result<(), TestCaseError> {
     ranks.check();
-    prop_assert_eq!(ranks.len, model.len());
     prop_assert!(ranks.upwards(0).eq(model.iter().copied()));
     let step = (model.len() / 7).max(1);
     for (rank, item) in model.iter().enumerate().step_by(step) {
-        prop_assert_eq!(ranks.get(rank), Some(*item));
         prop_assert_eq!(ranks.partition_point(|other| other.item < *item), rank);
         prop_assert!(ranks.upwards(rank).eq(model.iter().skip(rank).copied()));
         prop_assert!(ranks.downwards(rank).eq(model.iter().take(rank + 1).rev().copied()));
     }
-    prop_assert_eq!(ranks.get(model.len()), None);
     prop_assert_eq!(ranks.upwards(model.len()).chain(ranks.downwards(model.len())).count(), 0);
     Ok(())
 }
@@ -34,21 +31,22 @@ proptest! {
     ) {
         let (mut ranks, mut model) = (Ranks::default(), BTreeSet::new());
         for (kind, start, count, stride) in runs {
+            let _sharing = ranks.clone();
             for step in 0..count {
                 let item = (start + step * stride) % 5000;
                 if kind > 0 {
                     if model.insert(item) {
                         ranks.insert(ranked(item), |other| other.item < item);
                     }
-                } else {
-                    let removed = model.remove(&item).then(|| ranks.remove(|other| other.item < item));
-                    prop_assert!(removed.is_none_or(|removed| removed == Some(item)));
+                } else if model.remove(&item) {
+                    ranks.remove(|other| other.item < item);
                 }
             }
             compare(&ranks, &model)?;
         }
         while let Some(item) = model.pop_last() {
-            prop_assert_eq!(ranks.remove(|other| other.item < item), Some(item));
+            prop_assert_eq!(ranks.upwards(model.len()).next(), Some(item));
+            ranks.remove(|other| other.item < item);
         }
         compare(&ranks, &model)?;
     }
@@ -75,10 +73,23 @@ fn many_items_make_chunks_and_leave_none_behind() {
     for item in 0..2 * count {
         // Now from the front, now from the middle.
         let item = if item % 2 == 0 { item / 2 } else { 2 * count - 1 - item / 2 };
-        assert_eq!(ranks.remove(|other| other.item < item), Some(item));
+        ranks.remove(|other| other.item < item);
     }
     ranks.check();
     assert!(ranks.chunks.is_empty());
     assert!(clone.upwards(0).eq(0..2 * count), "a clone stays as it was");
-    assert_eq!(ranks.remove(|_| true), None);
+}
+
+#[test]
+fn what_is_thinned_out_from_either_end_gives_its_room_back() {
+    let count = 100_000;
+    for is_upwards in [true, false] {
+        let mut ranks = Ranks::default();
+        (0..count).for_each(|item| ranks.insert(ranked(item), |_| true));
+        let all = (0..count).map(|step| if is_upwards { step } else { count - 1 - step });
+        all.filter(|item| item % 100 > 0).for_each(|item| ranks.remove(|other| other.item < item));
+        ranks.check();
+        assert!(ranks.upwards(0).eq((0..count).step_by(100)));
+        assert!(ranks.chunks.len() == 1 && ranks.heap_bytes() < 1000 * 48, "{}", ranks.heap_bytes());
+    }
 }

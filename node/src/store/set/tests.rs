@@ -17,9 +17,10 @@ fn member(kind: u8, number: u16) -> Vec<u8> {
 proptest! {
     #[test]
     fn a_flat_one_has_the_order_of_a_table(steps in proptest::collection::vec((0..4u8, 0..3u8, 0..15u16), 1..200)) {
-        let mut both = [Set::table(), Set(Form::Table(Box::default()))];
+        let mut both = [Set::table(), Set::table()];
         for (what, kind, number) in steps {
             let member = Item::Plain(&member(kind, number));
+            both[1].unpack();
             let [flat, table] = both.each_mut().map(|set| {
                 set.apply(&if what == 0 { SetChange::Remove { member } } else { SetChange::Add { member } });
                 let set = set.view();
@@ -84,4 +85,12 @@ fn encodings_are_those_of_redis() {
     assert_eq!(set.view().encoding(), "listpack");
     set.add(&[b'x'; 65]);
     assert_eq!(set.view().encoding(), "hashtable");
+}
+
+#[test]
+fn a_table_of_which_little_is_left_is_small_again() {
+    let mut set = Set::default();
+    (0..700_u16).for_each(|number| set.add(&number.to_be_bytes()));
+    (3..700_u16).for_each(|number| set.remove(&number.to_be_bytes()));
+    assert_eq!((set.heap_bytes() < 200, set.view().encoding()), (true, "hashtable"));
 }

@@ -157,7 +157,7 @@ impl<'a> SortedSetRef<'a> {
     #[must_use]
     pub fn nth(self, index: usize) -> Option<Pair<'a>> {
         match self.0 {
-            FormRef::Packed(packed) => packed.get(2 * index).zip(packed.get(2 * index + 1).map(score_of)),
+            FormRef::Packed(packed) => packed.pair(index).map(|(member, score)| (member, score_of(score))),
             FormRef::Table(table) => table.pair(u32::try_from(index).ok()?),
         }
     }
