@@ -203,3 +203,23 @@ fn swapped_databases_are_swapped_for_all_and_stay_so() {
     assert_eq!(size(&cluster, 1, 2), Reply::Integer(60));
     assert_eq!((values(&cluster, 1, 0), values(&cluster, 2, 2)), (all("one"), all("zero")));
 }
+
+#[test]
+fn a_flush_empties_one_database_whether_it_is_swapped_or_its_client_killed_meanwhile() {
+    let cluster = Cluster::start_with(1, &["--partitions", "4096", "--threads", "1"]);
+    let fill: String = (0..50_000).map(|key| format!(" {key} v")).collect();
+    for meanwhile in ["SWAPDB 0 1", "CLIENT KILL TYPE normal"] {
+        let mut both = [0, 1].map(|database| client(&cluster, 0, database));
+        assert!(both.iter_mut().all(|each| ask(each, &format!("MSET{fill}")).is_ok()));
+        both[0].send(b"FLUSHDB\r\n").expect("FLUSHDB");
+        let begun = Instant::now();
+        while ask(&mut both[1], "CLIENT LIST").text().contains("cmd=mset") && begun.elapsed() < PATIENCE {}
+        assert_eq!(ask(&mut both[1], meanwhile).error(), None);
+        let _answered_or_closed = both[0].reply();
+        let sizes = [0, 1].map(|database| ask(&mut client(&cluster, 0, database), "DBSIZE"));
+        assert!(
+            [0, 50_000].iter().all(|&size| sizes.contains(&Reply::Integer(size))),
+            "{meanwhile}: {sizes:?}"
+        );
+    }
+}

@@ -23,11 +23,14 @@ const LOOKED_MAX: usize = 10_000;
 /// Keys that one piece of `FLUSHDB` looks at: a millisecond or two.
 const CLEARED_AT_ONCE: usize = 2048;
 
-/// `KORUM CLEAR partition DB from`: a piece from a position on; the answer is the partition and where to go on, or empty.
+/// `KORUM CLEAR partition room from`: a piece from a position on; the answer is the partition and where to go on, or empty.
+/// Earlier releases say `DB` for the room of the call's database, and take any word for that.
 fn clear_piece(call: &mut Call<'_>) {
     let from = std::str::from_utf8(&call.args[4]).ok().and_then(|text| text.parse().ok());
     let Some(from) = from.map(HashPosition::new) else { return call.reply.error(SYNTAX_ERROR) };
-    let (room, number) = (call.names.room(), super::args::integer(&call.args[2]));
+    let named = small_integer(&call.args[3]).ok().and_then(|room| u8::try_from(room).ok());
+    let named = named.filter(|&room| room != reserved::ROOM);
+    let (room, number) = (named.unwrap_or(call.names.room()), super::args::integer(&call.args[2]));
     let keys = call.keyspace.count(room).keys;
     // Nothing else is here: one step, whatever their number.
     if keys == call.keyspace.len() || keys == 0 {
@@ -51,7 +54,7 @@ fn clear_piece(call: &mut Call<'_>) {
     }
 }
 
-/// `KORUM CLEAR partition [DB [from]]`
+/// `KORUM CLEAR partition [DB | room from]`
 pub fn clear(call: &mut Call<'_>) {
     if call.args.len() == 5 {
         return clear_piece(call);

@@ -56,6 +56,13 @@ pub fn is_work(spec: &CommandSpec) -> bool {
     )
 }
 
+/// Would it be half done if it were dropped?
+#[must_use]
+pub fn changes_in_steps(spec: &CommandSpec) -> bool {
+    use CommandId::*;
+    matches!(spec.id, Exec | FlushDb | FlushAll | AclDeluser | ConfigSet)
+}
+
 fn is_for_the_cluster(id: CommandId) -> bool {
     matches!(
         id,

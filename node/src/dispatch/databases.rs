@@ -112,20 +112,20 @@ pub(super) async fn flush(
     }
     let all = everywhere::partitions(node, &node.view(), caller).into_iter().filter(|&id| Some(id) != except);
     let mut pieces: VecDeque<(PartitionId, u64)> = all.map(|id| (id, 0)).collect();
+    let room = match pieces.front().filter(|_| spec.id == CommandId::FlushDb) {
+        Some(&(first, _)) => match room_of(node, caller, first).await {
+            Ok(room) => Some(room),
+            Err(reply) => return reply.copy_to(out),
+        },
+        None => None,
+    };
     while !pieces.is_empty() {
         let (mut batch, began) = (Batch::new(random()), node.clock().now());
         batch.begin_at(node, began);
         batch.open(0..0, caller);
         for _ in 0..FLUSH_STEPS {
             let next: Vec<_> = pieces.drain(..pieces.len().min(FLUSHED_AT_ONCE)).collect();
-            everywhere::ask_clear(
-                &mut batch,
-                node,
-                &node.view(),
-                caller,
-                &next,
-                spec.id == CommandId::FlushAll,
-            );
+            everywhere::ask_clear(&mut batch, node, &node.view(), caller, &next, room);
             if pieces.is_empty() || node.clock().now().since(began) >= Effort::MAX {
                 break;
             }
@@ -144,11 +144,33 @@ pub(super) async fn flush(
     ReplyWriter::new(out, caller.version).ok();
 }
 
+/// The room of the caller's database, so that a swap meanwhile does not turn a flush to another one; else the error reply.
+/// Any partition knows of all swaps that were answered, and this node may not yet.
+async fn room_of(node: &Arc<Node>, caller: Caller, witness: PartitionId) -> Result<u8, Rope> {
+    let until = node.request_deadline();
+    while node.clock().now() < until {
+        let databases = node.databases();
+        let more = databases.swaps() + 1;
+        let reply = ask(node, caller, |batch| {
+            everywhere::ask_swapped(batch, node, &node.view(), caller, &[witness], more)
+        })
+        .await;
+        match assemble::integer(reply.copied()) {
+            Some(0) => return Ok(databases.room(caller.database)),
+            Some(_) => node.changed_within(LOOK_AGAIN).await,
+            None => return Err(reply),
+        }
+    }
+    Err(b"-TRYAGAIN databases are being swapped; ask again\r\n"[..].into())
+}
+
 /// Waits until every partition is served with so many swaps; false if some could not be asked in time.
 async fn is_served(node: &Arc<Node>, caller: Caller, swaps: u64, until: Tick) -> bool {
+    let all = everywhere::partitions(node, &node.view(), caller);
     loop {
-        let reply =
-            ask(node, caller, |batch| everywhere::ask_swapped(batch, node, &node.view(), caller, swaps));
+        let reply = ask(node, caller, |batch| {
+            everywhere::ask_swapped(batch, node, &node.view(), caller, &all, swaps)
+        });
         let count = assemble::integer(reply.await.copied());
         if count == Some(node.store().len() as i64) {
             return true;

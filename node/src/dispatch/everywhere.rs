@@ -83,10 +83,21 @@ pub(super) fn ask(batch: &mut Batch, node: &Node, view: &View, caller: Caller, p
     Fan { batch, node, view, caller }.ask_each(partitions, &[b"PART", b"COUNT"], Combine::Sum(0));
 }
 
-/// Counts the partitions that are served with so many swaps of databases, for the opened command.
-pub(super) fn ask_swapped(batch: &mut Batch, node: &Node, view: &View, caller: Caller, swaps: u64) {
-    let swaps = swaps.to_string();
-    Fan { batch, node, view, caller }.ask_all(&[b"PART", b"SWAPPED", swaps.as_bytes()], Combine::Sum(0));
+/// Counts those of these partitions that are served with so many swaps of databases, for the opened command.
+pub(super) fn ask_swapped(
+    batch: &mut Batch,
+    node: &Node,
+    view: &View,
+    caller: Caller,
+    partitions: &[PartitionId],
+    swaps: u64,
+) {
+    let (swaps, partitions) = (swaps.to_string(), partitions.iter().copied());
+    Fan { batch, node, view, caller }.ask_each(
+        partitions,
+        &[b"PART", b"SWAPPED", swaps.as_bytes()],
+        Combine::Sum(0),
+    );
 }
 
 /// Asks partitions how large their databases are, for the opened command.
@@ -115,7 +126,7 @@ pub(super) fn ask_large(
     Fan { batch, node, view, caller }.ask_each(partitions, &words, Combine::Concat);
 }
 
-/// Removes everything, or a piece of the caller's database, in each of these partitions, from a position on, for the opened
+/// Removes everything, or a piece of a room, in each of these partitions, from a position on, for the opened
 /// command: its reply has the partition and the position at which to go on, of those that have more.
 pub(super) fn ask_clear(
     batch: &mut Batch,
@@ -123,17 +134,17 @@ pub(super) fn ask_clear(
     view: &View,
     caller: Caller,
     pieces: &[(PartitionId, u64)],
-    is_all: bool,
+    room: Option<u8>,
 ) {
     let mut fan = Fan { batch, node, view, caller };
-    if is_all {
+    let Some(room) = room.map(|room| room.to_string()) else {
         return fan.ask_each(pieces.iter().map(|(partition, _)| *partition), &[b"CLEAR"], Combine::AllOk);
-    }
+    };
     // Nearly all are asked from the beginning on.
     for pieces in pieces.chunk_by(|(_, from), (_, next)| from == next) {
         let from = pieces[0].1.to_string();
         let partitions = pieces.iter().map(|(partition, _)| *partition);
-        fan.ask_each(partitions, &[b"CLEAR", b"DB", from.as_bytes()], Combine::Concat);
+        fan.ask_each(partitions, &[b"CLEAR", room.as_bytes(), from.as_bytes()], Combine::Concat);
     }
 }
 

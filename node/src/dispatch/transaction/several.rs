@@ -236,7 +236,7 @@ impl Answer {
 
 /// Runs `EXEC`; the reply is appended to `out`.
 ///
-/// Dropping it loses the reply, and the commands without keys that have not run yet.
+/// Dropping it loses the reply, and the units and commands without keys that have not run yet.
 pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>, out: &mut Rope) {
     let taken = match take(asker) {
         Ok(taken) => Arc::new(taken),

@@ -27,6 +27,8 @@ use crate::net::spool::Unsent;
 /// Pause between looks whether a client that waits and has sent more is still there. `WAIT` goes on for as long after it
 /// has closed: a client may send its last command, close its side, and read on.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// For so long a change of several steps goes on when its client is killed; a transaction may have a `DEBUG SLEEP`.
+const FINISHING: Duration = Duration::from_secs(30);
 
 /// Messages that a client is sent while its command waits.
 #[derive(Default)]
@@ -100,6 +102,8 @@ impl Connection {
             if blocking::may_wait(spec, &args) {
                 // Only its own end tells that it has left the queue of another node.
                 tokio::time::sleep(LEAVING).await;
+            } else if alone::changes_in_steps(spec) {
+                tokio::time::sleep(FINISHING).await;
             }
         };
         let run = async {
