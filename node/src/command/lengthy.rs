@@ -25,7 +25,7 @@ use crate::replication::effect::Reach;
 use crate::script::cache::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::hash::PACKED_FIELDS_MAX;
-use crate::store::{Keyspace, Source, ValueRef, integer};
+use crate::store::{Collection, Keyspace, List, Source, Stream, ValueRef, integer};
 
 mod memory;
 mod walks;
@@ -295,7 +295,8 @@ impl Prospect<'_> {
             Cost::Sketches => self.sum(|_, value| value.state_bytes() * SKETCH_BYTE),
             Cost::Search => match self.value(1) {
                 Some(ValueRef::List(list)) => {
-                    search_nanos(list, || list::ends_soon(self.spec.id, args, list))
+                    let item = &args[if self.spec.id == CommandId::LPos { 2 } else { 3 }];
+                    search_nanos(list, item, || list::ends_soon(self.spec.id, args, list))
                 }
                 _ => 0,
             },
@@ -337,18 +338,15 @@ impl Prospect<'_> {
 
     fn nanos_of_trim(&self) -> Option<usize> {
         let (id, args) = (self.spec.id, self.args);
-        let begins_with_option = args[2].first().is_some_and(u8::is_ascii_alphabetic);
-        match (id == CommandId::LTrim || begins_with_option).then(|| self.value(1))?? {
-            ValueRef::List(list) => {
-                let (_, kept) = list::range(integer::parse(&args[2])?, integer::parse(&args[3])?, list.len());
-                // What goes as a whole is freed elsewhere.
-                (kept > 0).then(|| pop_nanos(list, list.len() - kept))
-            }
-            ValueRef::Stream(stream) if stream.item_bytes() >= LENGTHY_BYTES => {
-                Some(trim_nanos(stream, stream::trim_of(id, args)?))
-            }
-            _ => None,
+        if id == CommandId::LTrim {
+            let list = List::of(self.value(1)?)?;
+            let (_, kept) = list::range(integer::parse(&args[2])?, integer::parse(&args[3])?, list.len());
+            // What goes as a whole is freed elsewhere.
+            return (kept > 0).then(|| pop_nanos(list, list.len() - kept));
         }
+        let _first_option = args[2].first().filter(|byte| byte.is_ascii_alphabetic())?;
+        let stream = Stream::of(self.value(1)?).filter(|stream| stream.item_bytes() >= LENGTHY_BYTES)?;
+        Some(trim_nanos(stream, stream::trim_of(id, args)?))
     }
 
     /// To pass the other fields of a packed hash for each that it names, however small the partition is.

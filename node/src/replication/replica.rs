@@ -179,7 +179,7 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
 fn nanos_of(change: Change<'_>, value: ValueRef<'_>) -> usize {
     match (change, value) {
         (Change::List(ListChange::RemoveEqual { item, limit, from_back }), ValueRef::List(list)) => {
-            search_nanos(list, || has_near(list, item, limit, from_back))
+            search_nanos(list, item, || has_near(list, item, limit, from_back))
         }
         (
             Change::List(ListChange::PopFront { count } | ListChange::PopBack { count }),

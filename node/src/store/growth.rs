@@ -1,6 +1,7 @@
 //! The room of blocks whose accounts do not look at each.
 //!
 //! For: keeping it what it is taken to be. A clone of a `Vec` has no room to spare, and then doubles from any length.
+//! Not here: the blocks (`members`, `ordered`, `ranks`).
 
 /// A clone that has as much room.
 pub(super) fn clone_with_room<T: Clone>(items: &Vec<T>) -> Vec<T> {

@@ -198,8 +198,9 @@ impl Hash {
             Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 2),
             Form::Packed(_) | Form::Flat(_) => {}
             Form::Table(table) => {
+                let is_small = fits_flat_again(table.fields.len(), table.texts.lengths);
                 table.delete(field);
-                if fits_flat_again(table.fields.len(), table.texts.lengths) {
+                if is_small {
                     self.form = Form::Flat(self.view().all().flat_map(<[_; 2]>::from).collect());
                 }
             }

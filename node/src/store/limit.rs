@@ -242,9 +242,9 @@ impl Node {
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 
-    /// Do long values wait since too much is resident? That lasts for half a second at most.
+    /// Do long values wait since too much is resident? That lasts for half a second at a time.
     #[must_use]
-    pub fn is_swollen(&self) -> bool {
+    pub fn lacks_memory(&self) -> bool {
         self.limit.swell.is_patient(self.clock().now())
     }
 

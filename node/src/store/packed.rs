@@ -25,7 +25,7 @@ pub(super) fn fits_flat(groups: usize, bytes: usize) -> bool {
     groups <= FLAT_GROUPS_MAX && bytes <= FLAT_BYTES_MAX
 }
 
-/// Has a hash table shrunk so far that it is to be flat again? The next few items leave it so.
+/// Has a hash table shrunk so far that it is to be flat again? To be asked with the item that goes, which may come back.
 pub(super) fn fits_flat_again(groups: usize, bytes: usize) -> bool {
     fits_flat(2 * groups, 2 * bytes)
 }

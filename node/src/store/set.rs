@@ -417,8 +417,9 @@ impl Set {
             Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 1),
             Form::Packed(_) | Form::Flat(_) => {}
             Form::Table(table) => {
+                let is_small = fits_flat_again(table.members.len(), table.texts.lengths);
                 table.remove(member);
-                if fits_flat_again(table.members.len(), table.texts.lengths) {
+                if is_small {
                     self.0 = Form::Flat(table.members.iter().map(|member| &member[..]).collect());
                 }
             }

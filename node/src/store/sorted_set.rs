@@ -235,11 +235,10 @@ impl SortedSet {
         }
     }
 
-    /// Removes the members of these ranks, if it is packed.
+    /// Removes the members of these ranks from one that is packed.
     pub(super) fn cut(&mut self, ranks: Range<usize>) {
-        if let Form::Packed(packed) = &mut self.0 {
-            packed.remove(2 * ranks.start, 2 * ranks.len());
-        }
+        let Form::Packed(packed) = &mut self.0 else { unreachable!("a table loses one member at a time") };
+        packed.remove(2 * ranks.start, 2 * ranks.len());
     }
 
     /// Becomes a table, in the same order.

@@ -7,12 +7,14 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-/// A walk leaves a mark after so many bytes.
+/// A walk leaves a mark after so many bytes: walking takes about as long as moving the marks of the longest sketch.
 pub const MARK_BYTES: usize = 48;
+/// That one has so many, which take no allocation.
+const MARKS: usize = super::SPARSE_BYTES_MAX.div_ceil(MARK_BYTES).next_power_of_two();
 
 /// Those of one sketch, in order, while nothing but [`raise`](super::sketch::raise) changes it.
 #[derive(Default)]
-pub struct Marks(SmallVec<[Mark; 64]>);
+pub struct Marks(SmallVec<[Mark; MARKS]>);
 
 /// The beginning of a run.
 #[derive(Clone, Copy)]

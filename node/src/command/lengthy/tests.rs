@@ -278,7 +278,7 @@ fn bytes_that_are_freed_or_compared_count() {
         &[
             ("ltrim l 0 9", "ltrim l 0 4900"),
             ("ltrim l -1 -1", "ltrim l 1 0"),
-            ("lrem l 0 none", &format!("lrem l -1 {item}")),
+            (&format!("lrem l 0 {item}"), "lrem l 0 none"),
             ("xtrim x maxlen 9", "xtrim x maxlen ~ 9 limit 100"),
             ("xtrim x minid 4000", "xtrim x minid 100"),
             ("xadd x maxlen 9 * f v", "xadd x maxlen 4999 * f v"),

@@ -12,7 +12,7 @@ use crate::store::{Classes, StringRef, ValueRef};
 
 /// Of a string that is changed in place, parts of up to so many bytes are copied into their reply.
 const COPIED_BYTES_MAX: usize = 4 * HELD_BYTES_MIN;
-/// And up to this part of it, unless that would be lengthy.
+/// And up to this part of it, unless that would be lengthy: that pays if one read in so many is followed by a change.
 const COPIED_PART: usize = 8;
 
 /// Refuses a string that would be longer than the longest bulk string.

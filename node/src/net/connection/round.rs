@@ -252,7 +252,7 @@ struct Member {
 impl Round {
     /// Takes those that have rung; who is left is in the next round, behind the worker's other tasks.
     fn begin(&mut self, node: &Node, rung: &mut Rung, context: &mut Context<'_>) {
-        let is_open = rung.throng.admits(context, || node.is_swollen());
+        let is_open = rung.throng.admits(context, || node.lacks_memory());
         let count = if is_open { rung.seats.len().min(MEMBERS_MAX) } else { 0 };
         self.rung.extend(rung.seats.drain(..count));
         if count == 0 || rung.seats.is_empty() {

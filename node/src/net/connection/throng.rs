@@ -66,9 +66,9 @@ impl Throng {
         self.weight >= WEIGHT_MAX
     }
 
-    /// May more be read? If not, the task is woken when patience ends. It does not while the node `is_swollen`: then they
-    /// wait for memory, which more of them would take.
-    pub fn admits(&mut self, context: &mut Context<'_>, is_swollen: impl Fn() -> bool) -> bool {
+    /// May more be read? If not, the task is woken when patience ends. It does not while the node `lacks_memory`: then they
+    /// wait for that, which more of them would take.
+    pub fn admits(&mut self, context: &mut Context<'_>, lacks_memory: impl Fn() -> bool) -> bool {
         while self.is_dense() {
             let timer = self.timer.get_or_insert_with(|| {
                 self.ended = 0;
@@ -78,7 +78,7 @@ impl Throng {
                 return false;
             }
             self.timer = None;
-            if self.ended < ENDED_MIN && !is_swollen() {
+            if self.ended < ENDED_MIN && !lacks_memory() {
                 (self.weight, self.generation) = (0, self.generation + 1);
             }
         }
@@ -104,10 +104,10 @@ mod tests {
 
         tickets.extend((0..64).map(|_| throng.join(1000, 0)));
         assert!(!throng.admits(context, || false));
-        for (ended, is_swollen, is_stuck) in [(16, false, false), (0, true, false), (15, false, true)] {
+        for (ended, lacks_memory, is_stuck) in [(16, false, false), (0, true, false), (15, false, true)] {
             assert!(!tickets.drain(..ended).any(|ticket| throng.leave(&ticket)));
             tokio::time::sleep(2 * PATIENCE).await;
-            assert_eq!(throng.admits(context, || is_swollen), is_stuck);
+            assert_eq!(throng.admits(context, || lacks_memory), is_stuck);
         }
         assert!(!tickets.iter().any(|ticket| throng.leave(ticket)));
         assert_eq!(throng.weight, 0);
