@@ -6,18 +6,20 @@
 //! The answer means that the change is agreed, on disk at a majority of the voters, and in force at this node. The other
 //! nodes have it with the next map, some milliseconds later.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use korum_protocol::acl::{DEFAULT, Rules, User, Users};
 use korum_protocol::command::table::{lookup, lookup_in};
 use korum_protocol::id::Epoch;
 use korum_protocol::map::MapChange;
+use korum_protocol::resp::decode::encoded_request;
 use korum_protocol::resp::{Args, ReplyWriter};
 
-use super::alone;
 use super::keyless::Asker;
+use super::{alone, reader};
 use crate::command::acl::{DEFAULT_STAYS, change_rules};
 use crate::config::CertificateUser;
+use crate::executor::lock;
 use crate::net::clients::Flag;
 use crate::node::Node;
 
@@ -31,12 +33,14 @@ pub(super) async fn set(node: &Arc<Node>, args: &Args<'_>, reply: &mut ReplyWrit
         Ok(name) if !name.contains([' ', '\0']) => name,
         _ => return reply.error("ERR Usernames can't contain spaces or null characters"),
     };
-    let outcome = change(node, name, |user| {
-        let mut rules = user.map(|user| user.rules.clone()).unwrap_or_default();
-        change_rules(&mut rules, &args.tail(3))?;
-        let has_own = !node.config().network.requirepass.is_empty();
-        let is_open = args.tail(3).iter().any(|word| word.eq_ignore_ascii_case(b"nopass"));
-        if name == DEFAULT && has_own && is_open {
+    let request = reader::parse(&encoded_request(&Vec::from_iter(args.iter())))
+        .expect("a request that was just encoded");
+    let needs_password = name == DEFAULT && !node.config().network.requirepass.is_empty();
+    let outcome = change(node, name, move |user| {
+        let (mut rules, words) =
+            (user.map(|user| user.rules.clone()).unwrap_or_default(), request.args().tail(3));
+        change_rules(&mut rules, &words)?;
+        if needs_password && words.iter().any(|word| word.eq_ignore_ascii_case(b"nopass")) {
             return Err("ERR requirepass gives the default user a password; take that away first, with \
                         CONFIG SET requirepass \"\" at each node"
                 .into());
@@ -44,15 +48,7 @@ pub(super) async fn set(node: &Arc<Node>, args: &Args<'_>, reply: &mut ReplyWrit
         let is_new = user.is_none_or(|user| user.rules != rules);
         Ok(is_new.then_some(Some(rules)))
     });
-    let before = node.view().users.get(name).map(|user| user.rules.clone());
     match outcome.await {
-        // Another change at the same moment took the other door away.
-        Ok(_) if !leaves_a_door(node, &node.view().users, &[], None) => {
-            match change(node, name, |_| Ok(Some(before.clone()))).await {
-                Ok(_) => reply.error(NO_DOOR),
-                Err(text) => reply.error_bytes(&text),
-            }
-        }
         Ok(_) => reply.ok(),
         Err(text) => reply.error_bytes(&text),
     }
@@ -106,11 +102,41 @@ fn leaves_a_door(node: &Node, users: &Users, names: &[&[u8]], rules: Option<&Rul
         || others.any(|user| is_door(user.name.as_bytes(), &user.rules))
 }
 
-/// Proposes what `decide` makes of a user: `None` leaves it, `Some(None)` removes it. True if it was changed.
+/// What is to become of a user: `None` leaves it, `Some(None)` removes it. Else the text of the error reply.
+type Decision = Result<Option<Option<Rules>>, Vec<u8>>;
+
+/// As [`propose`], and takes it back if another change at the same moment took the other door away. In a task of its own:
+/// that change may close this connection.
 async fn change(
     node: &Arc<Node>,
     name: &str,
-    decide: impl Fn(Option<&User>) -> Result<Option<Option<Rules>>, Vec<u8>>,
+    decide: impl Fn(Option<&User>) -> Decision + Send + Sync + 'static,
+) -> Result<bool, Vec<u8>> {
+    let (node, name) = (Arc::clone(node), name.to_owned());
+    let task = tokio::spawn(async move {
+        let before = Mutex::new(None);
+        let noting = |user: Option<&User>| {
+            *lock(&before) = user.map(|user| user.rules.clone());
+            decide(user)
+        };
+        let has_changed = propose(&node, &name, noting).await?;
+        let is_locked = || !leaves_a_door(&node, &node.view().users, &[], None);
+        if has_changed
+            && is_locked()
+            && propose(&node, &name, |_| Ok(is_locked().then(|| lock(&before).clone()))).await?
+        {
+            return Err(NO_DOOR.into());
+        }
+        Ok(has_changed)
+    });
+    task.await.unwrap_or_else(|_| Err("UNKNOWN this node stops; ACL LIST tells what was changed".into()))
+}
+
+/// Proposes what `decide` makes of a user. True if it was changed.
+async fn propose(
+    node: &Arc<Node>,
+    name: &str,
+    decide: impl Fn(Option<&User>) -> Decision,
 ) -> Result<bool, Vec<u8>> {
     let change = move || -> Result<Option<MapChange>, Vec<u8>> {
         let users = Arc::clone(&node.view().users);
