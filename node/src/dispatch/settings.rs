@@ -4,7 +4,7 @@
 //! `CONFIG SET tls-…`, which reads files.
 //! Not here: which settings there are, and what they take (`config`); other `CONFIG SET` of one node (`command::server`).
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use korum_protocol::command::CommandId;
 use korum_protocol::map::MapChange;
@@ -15,7 +15,7 @@ use super::{alone, publish};
 use crate::admin::log;
 use crate::command::server::NO_CONFIG_FILE;
 use crate::config::live::{Live, is_of_tls};
-use crate::executor::blocking;
+use crate::executor::{blocking, lock};
 use crate::net::session::PortKind;
 use crate::node::Node;
 
@@ -47,6 +47,9 @@ pub fn changed_for_all(node: &Arc<Node>, names: &[&'static str]) {
 
 /// The settings with these names have other values now.
 fn take_over(node: &Arc<Node>, names: &[&'static str]) {
+    /// Or what an earlier one has read could be done last.
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _turn = lock(&ONE_AT_A_TIME);
     let config = node.config();
     for name in names {
         match *name {

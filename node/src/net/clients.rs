@@ -221,7 +221,8 @@ impl Registry {
 
     /// Ends a pause.
     pub fn unpause(&self) {
-        *lock(&self.pause) = None;
+        let mut pause = lock(&self.pause);
+        *pause = None;
         self.has_pause.store(false, Relaxed);
         self.unpaused.notify_waiters();
     }
