@@ -4,6 +4,7 @@
 //! Not here: telling them (`super`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -81,10 +82,16 @@ impl Table {
         if let Some(id) = spared.filter(|id| ids.contains(id)) {
             self.remember(key, id, |_| true);
         }
-        for (prefix, wanting) in &self.prefixes {
-            if key.starts_with(prefix) {
+        // No prefix of the key that was not met yet lies above this.
+        let mut left = Included(key);
+        while let Some((prefix, wanting)) = self.prefixes.range::<[u8], _>((Unbounded, left)).next_back() {
+            let common = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
+            left = if common == prefix.len() {
                 ids.extend(wanting.iter().copied());
-            }
+                Excluded(&key[..common])
+            } else {
+                Included(&key[..common])
+            };
         }
         ids.retain(|id| Some(*id) != spared);
         ids
@@ -159,6 +166,16 @@ mod tests {
         assert!(table.changed(b"a", None).is_empty());
         table.remember(b"a", 1, |_| true);
         assert_eq!(sorted(table.changed(b"a", None)), [1]);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn all_prefixes_of_a_key_are_found(prefixes in proptest::collection::vec("[ab]{0,4}", 0..12), key in "[ab]{0,5}") {
+            let mut table = Table::default();
+            (0..).zip(&prefixes).for_each(|(id, prefix)| table.want(prefix.as_bytes(), id));
+            let expected = (0..).zip(&prefixes).filter_map(|(id, prefix)| key.starts_with(prefix).then_some(id));
+            assert_eq!(sorted(table.changed(key.as_bytes(), None)), Vec::from_iter(expected));
+        }
     }
 
     #[test]
