@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::resp::Reply;
 use korum_tests::harness::{alone, wait};
 
@@ -111,4 +111,18 @@ fn wait_does_not_ask_again_for_what_it_has_seen_on_all_copies() {
     // Without a quorum no holder is given up.
     (1..3).for_each(|index| cluster.pause(index));
     assert_eq!(ask("WAIT 1 50"), Reply::Integer(1));
+}
+
+#[test]
+fn wait_is_not_ended_by_what_came_too_late_for_an_earlier_command() {
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let [mut waiter, mut other] = [0; 2].map(|index| cluster.client(index));
+    let Ok(Reply::Integer(id)) = waiter.call("CLIENT ID") else { panic!("no id") };
+    waiter.send(b"BLPOP jobs 0\r\n").expect("BLPOP");
+    wait::until("it waits", PATIENCE, || {
+        if other.figure("blocked_clients") == 1 { Ok(()) } else { Err("not yet".into()) }
+    });
+    other.send(format!("LPUSH jobs 1\r\nCLIENT UNBLOCK {id} ERROR\r\n").as_bytes()).expect("a pipeline");
+    assert!([other.reply(), other.reply(), waiter.reply()].iter().all(Result::is_ok));
+    assert_eq!(waiter.call("WAIT 0 0").expect("WAIT"), Reply::Integer(0));
 }

@@ -198,3 +198,18 @@ fn a_node_is_told_of_changes_only_while_it_has_such_a_client() {
         wait::until("nothing is told", PATIENCE, || if is_told() { Err("it is".into()) } else { Ok(()) });
     }
 }
+
+#[test]
+fn what_a_transaction_says_of_caching_leaves_nothing_untold() {
+    let cluster = Cluster::start(1);
+    let (mut cache, mut writer) = (Cache::new(cluster.client(0), " OPTOUT"), cluster.client(0));
+    for (value, lines) in [
+        ("1", ["MULTI", "CLIENT CACHING no", "GET other", "EXEC", "GET key"]),
+        ("2", ["CLIENT TRACKING off", "MULTI", "CLIENT TRACKING on", "GET key", "EXEC"]),
+    ] {
+        assert!(lines.iter().all(|line| cache.call(line).error().is_none()));
+        cache.kept.insert("key".into(), "old".into());
+        assert!(ask(&mut writer, &format!("SET key {value}")).is_ok());
+        wait_for(&mut cache, "key", value);
+    }
+}

@@ -1,7 +1,7 @@
 //! Users of a cluster: made at one node, they hold at all, and no way around a node gives more rights.
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::wait;
 
 fn ask(connection: &mut Connection, words: &str) -> Reply {
@@ -90,4 +90,57 @@ fn a_user_is_the_same_at_every_node_and_finds_no_way_around() {
     for connection in &mut open[..2] {
         soon("the connection is closed", || connection.call("PING").is_err());
     }
+}
+
+#[test]
+fn two_who_delete_each_other_lock_nobody_out() {
+    let cluster = Cluster::start(1);
+    let mut admins = ["a", "b"].map(|name| {
+        let mut admin = cluster.client(0);
+        assert!(ask(&mut admin, &format!("ACL SETUSER {name} on >pw +@all")).is_ok());
+        assert!(ask(&mut admin, &format!("AUTH {name} pw")).is_ok());
+        admin
+    });
+    assert!(ask(&mut admins[0], "ACL SETUSER default off").is_ok());
+    // Either may be closed at any time.
+    admins
+        .iter_mut()
+        .zip(["b", "a"])
+        .for_each(|(admin, other)| _ = admin.send(&request(&format!("ACL DELUSER {other}"))));
+    admins.iter_mut().for_each(|admin| _ = admin.reply());
+    let logs_in = |name| cluster.client(0).call(&format!("AUTH {name} pw")).is_ok_and(|reply| reply.is_ok());
+    soon("one of them logs in", || logs_in("a") || logs_in("b"));
+}
+
+#[test]
+fn a_subscription_does_not_outrun_the_loss_of_its_right() {
+    let cluster = Cluster::start_with(1, &["--threads", "2"]);
+    let mut admin = cluster.client(0);
+    // So many make the check take longer than the change.
+    let patterns: String = (0..300).map(|number| format!(" &*a{number}")).collect();
+    let pipeline =
+        [request(&format!("SUBSCRIBE{}", " secret-channel".repeat(600))), b"PING\r\n".repeat(300)].concat();
+    for _ in 0..6 {
+        assert!(ask(&mut admin, &format!("ACL SETUSER bob on >pw +@all{patterns} &s*")).is_ok());
+        let mut bob = login(&cluster, 0, false);
+        bob.send(&pipeline).expect("a pipeline");
+        assert!(ask(&mut admin, "ACL SETUSER bob resetchannels").is_ok());
+        let _confirmed_refused_or_closed = bob.reply();
+        soon("nobody listens", || ask(&mut admin, "PUBLISH secret-channel news") == Reply::Integer(0));
+    }
+}
+
+#[test]
+fn a_transaction_neither_waits_for_copies_nor_keeps_rights_that_its_user_has_lost() {
+    let cluster = Cluster::start(1);
+    assert!(ask(&mut cluster.client(0), "ACL SETUSER bob on >pw +@all").is_ok());
+    let mut bob = login(&cluster, 0, false);
+    for words in ["MULTI", "WAIT 9 0", "ACL SETUSER bob -@all", "ACL SETUSER bob +@all"] {
+        assert_eq!(ask(&mut bob, words).error(), None);
+    }
+    let reply = ask(&mut bob, "EXEC");
+    assert!(
+        matches!(reply.items(), [Reply::Integer(0), lost, again] if lost.is_ok() && is_denied(again)),
+        "{reply:?}"
+    );
 }

@@ -7,7 +7,9 @@
 //! It is asked once, at the node where the client is connected, before the command is queued, waits or is sent to another
 //! node. What a script calls is asked where the script runs: the caller says whose it is (`Caller::user`).
 
-use korum_protocol::acl::Users;
+use std::sync::Arc;
+
+use korum_protocol::acl::{User, Users};
 use korum_protocol::command::{CommandSpec, lookup};
 use korum_protocol::resp::{Args, Short};
 
@@ -66,9 +68,6 @@ pub fn check(
 /// connections of users who are gone are closed, and so are those that listen or watch and may not any more; commands
 /// that wait are ended, and asked about when they come again.
 pub fn take_over(clients: &Registry, old: &Users, new: &Users) {
-    let monitor = lookup(b"monitor").expect("it is in the table");
-    let name = 0..monitor.name.len();
-    let args = Args::new(monitor.name.as_bytes(), std::slice::from_ref(&name));
     clients.for_each(|client| {
         let own = client.user();
         let Some(user) = new.get(&own) else {
@@ -81,18 +80,32 @@ pub fn take_over(clients: &Registry, old: &Users, new: &Users) {
         if before.is_some_and(|before| before.since == user.since) {
             return;
         }
-        let keeps_channels = before.is_some_and(|before| {
-            let channels = &before.rules.root.channels;
-            let is_covered = user.rules.root.channels.cover(channels);
-            is_covered && before.rules.selectors.is_empty()
-        });
-        let listens_on = !client.has_flag(Flag::Subscribed) || keeps_channels;
-        let watches_on = !client.has_flag(Flag::Monitor) || user.rules.check(monitor, &args).is_ok();
-        let is_other = before.is_none_or(|before| before.created != user.created);
-        if client.has_flag(Flag::Unsure) || is_other || !listens_on || !watches_on {
+        let goes_on =
+            before.is_some_and(|before| before.created == user.created && listens_on(client, before, user));
+        if client.has_flag(Flag::Unsure) || !goes_on {
             client.kill();
         } else {
             client.unblock(Unblock::Error);
         }
     });
+}
+
+/// A connection takes over the rights that its user has now. False if it is to be closed: it may have begun to listen by the
+/// old ones when [`take_over`] had passed it.
+#[inline]
+pub fn keep_up(session: &mut Session, client: &Client, users: &Arc<Users>) -> bool {
+    session.keep_up(users, |before, user| listens_on(client, before, user))
+}
+
+/// May a client go on with what it listens to or watches, if anything, when its user has changed?
+fn listens_on(client: &Client, before: &User, user: &User) -> bool {
+    let keeps_channels =
+        || user.rules.root.channels.cover(&before.rules.root.channels) && before.rules.selectors.is_empty();
+    let may_watch = || {
+        let monitor = lookup(b"monitor").expect("it is in the table");
+        let name = 0..monitor.name.len();
+        user.rules.check(monitor, &Args::new(monitor.name.as_bytes(), std::slice::from_ref(&name))).is_ok()
+    };
+    (!client.has_flag(Flag::Subscribed) || keeps_channels())
+        && (!client.has_flag(Flag::Monitor) || may_watch())
 }

@@ -104,7 +104,7 @@ impl Reader<'_> {
     /// Will this node hear of every later change?
     fn is_sure(&self) -> bool {
         let node = self.node;
-        node.is_leased() && node.clients.tracker.is_sure(&node.view(), node.id())
+        node.is_leased() && node.clients.tracker.is_sure(&node.view_guard(), node.id())
     }
 
     fn note(&self, spec: &CommandSpec, args: &Args<'_>) {
@@ -119,7 +119,8 @@ impl Reader<'_> {
             let view = node.view_guard();
             view.row(view.partition_of_slot(slot_of(key))).primary == Some(node.id())
         };
-        let is_sure = self.is_sure() && (!self.reads_copies || keys.clone().all(is_own));
+        let is_current = !self.reads_copies || keys.clone().all(is_own);
+        let is_sure = || is_current && self.is_sure();
         node.clients.tracker.reads(self.client, keys, is_sure, self.hears_all, bounds, &terms(node));
     }
 
@@ -138,6 +139,15 @@ pub fn after_messages(node: &Node, spec: &CommandSpec, args: &Args<'_>, session:
         for at in key_positions(spec, args).into_iter().flatten() {
             node.clients.tracker.outdated(client, Some(&args[at]), &terms(node));
         }
+    }
+}
+
+/// The commands without keys of a transaction have run, behind the others, which `were_unnoted` if tracking was off.
+pub fn after_transaction(node: &Node, were_unnoted: bool, session: &mut Session, client: &Client) {
+    let Some(options) = &mut session.tracking else { return };
+    options.is_marked = false;
+    if were_unnoted {
+        node.clients.tracker.outdated(client, None, &terms(node));
     }
 }
 

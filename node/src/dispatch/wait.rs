@@ -39,6 +39,8 @@ pub(super) async fn run(
         Err(text) => return reply.error(&text),
     };
     let until = limit.map(|limit| node.clock().now() + limit);
+    // It was meant for an earlier command, which ended by itself.
+    let _ = asker.client.take_unblock();
     asker.client.set_flag(Flag::Blocked, true);
     let (mut count, mut counted_in) = (0, None);
     loop {
@@ -62,6 +64,14 @@ pub(super) async fn run(
     asker.client.end_wait();
 }
 
+/// The same in a transaction, where it does not wait, as in Redis.
+pub(super) fn at_once(node: &Node, args: &Args<'_>, session: &Session, reply: &mut ReplyWriter<'_>) {
+    match server::wait(*args) {
+        Ok(_) => reply.integer(known_copies(node, session)),
+        Err(text) => reply.error(&text),
+    }
+}
+
 /// Replicas that have everything this connection wrote, in the partition that has the fewest.
 async fn copies(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>, until: Option<Tick>) -> i64 {
     let Session { written, settled, .. } = asker.session;
@@ -72,6 +82,11 @@ async fn copies(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>, until: 
             settled.extend(std::mem::take(written));
         }
     }
+    known_copies(node, asker.session)
+}
+
+/// The same as far as that is known without asking.
+fn known_copies(node: &Node, Session { written, settled, .. }: &Session) -> i64 {
     let view = node.view();
     let known =
         written.iter().map(|&id| acknowledged(node, id)).chain(fewest(&view, settled.iter().copied()));

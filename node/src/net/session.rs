@@ -73,7 +73,7 @@ pub struct Session {
     pub consistency: Option<Consistency>,
     /// Partitions to which it has written with the weaker promise, until a `WAIT` has seen that on all their holders.
     pub written: BTreeSet<PartitionId>,
-    /// Those of which one has.
+    /// Partitions whose weaker writes a `WAIT` has seen there.
     pub settled: BTreeSet<PartitionId>,
     /// What it has queued since `MULTI`, and what it watches.
     pub transaction: Transaction,
@@ -176,25 +176,22 @@ impl Session {
         (self.user, self.is_restricted) = (Arc::clone(user), !user.rules.allow_everything());
     }
 
-    /// Takes over the rights that its user has now. False if there is no such user any more.
+    /// Takes over the rights that its user has now. False if there is no such user any more, or unless it `goes_on`
+    /// from the old rights to the new.
     #[inline]
-    pub fn keep_up(&mut self, users: &Arc<Users>) -> bool {
-        Arc::ptr_eq(users, &self.users) || self.look_up(users)
-    }
-
-    /// Are the rights that it knows those of its user now?
-    #[must_use]
-    pub fn is_up_to_date(&self, users: &Arc<Users>) -> bool {
-        Arc::ptr_eq(users, &self.users)
-            || users.get(&self.user.name).is_some_and(|user| user.since == self.user.since)
+    pub fn keep_up(&mut self, users: &Arc<Users>, goes_on: impl FnOnce(&User, &User) -> bool) -> bool {
+        Arc::ptr_eq(users, &self.users) || self.look_up(users, goes_on)
     }
 
     #[cold]
-    fn look_up(&mut self, users: &Arc<Users>) -> bool {
+    fn look_up(&mut self, users: &Arc<Users>, goes_on: impl FnOnce(&User, &User) -> bool) -> bool {
         let Some(user) = users.get(&self.user.name).filter(|user| user.created == self.user.created) else {
             return false;
         };
         if user.since != self.user.since {
+            if !goes_on(&self.user, user) {
+                return false;
+            }
             self.become_user(user);
             // What was queued was checked by the old rules.
             self.transaction.fail();

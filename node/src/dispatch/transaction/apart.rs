@@ -24,7 +24,7 @@ use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::keyless::{self, Asker};
 use super::super::route::{NOT_SERVED, Route, moved, route};
-use super::super::{alone, databases, functions, own};
+use super::super::{alone, databases, functions, own, rights, track, wait};
 use super::queue::{Queued, Taken};
 use super::{CROSS_SLOT, Transaction, begin, several};
 use crate::command::LENGTHY_BYTES;
@@ -38,6 +38,8 @@ use crate::store::database::stored;
 /// Messages of a transaction that go to the other nodes together, and the bytes of each.
 const MESSAGES_AT_ONCE: usize = 64;
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
+const USER_CHANGED: &[u8] =
+    b"-NOPERM the user of this connection was changed or deleted while its transaction ran\r\n";
 
 /// Must the command be run between batches, given what was queued?
 #[must_use]
@@ -266,12 +268,19 @@ pub(super) async fn run_keyless(
             && command.bytes() <= MESSAGE_BYTES_MAX
     };
     let runs = commands.chunk_by(|one, next| is_short_message(one) && is_short_message(next));
+    let (user, was_tracking) = (asker.session.user().since, asker.session.tracking.is_some());
     for together in runs.flat_map(|run| run.chunks(MESSAGES_AT_ONCE)) {
         let began = node.clock().now();
-        if let [command] = together {
-            let (request, mut reply) = (in_one_piece(taken.request(command)).await, Rope::new());
-            run_here(node, command, request, partition, asker, &mut reply).await;
-            keyless.push(reply);
+        // They were allowed when they were queued, and those before them may have taken any time.
+        if !rights::keep_up(asker.session, asker.client, &node.view_guard().users) {
+            asker.session.closing = true;
+            together.iter().for_each(|_| keyless.push(USER_CHANGED.into()));
+        } else if together.len() == 1 || asker.session.user().since != user {
+            for command in together {
+                let (request, mut reply) = (in_one_piece(taken.request(command)).await, Rope::new());
+                run_here(node, command, request, partition, asker, &mut reply).await;
+                keyless.push(reply);
+            }
         } else {
             let mut replies = publish_together(node, taken, together, asker).await;
             together.iter().for_each(|_| keyless.push(split_reply(&mut replies)[..].into()));
@@ -279,6 +288,8 @@ pub(super) async fn run_keyless(
         effort.add(node.clock().now().since(began));
         effort.rest().await;
     }
+    let may_have_read = commands.len() < taken.commands().len();
+    track::after_transaction(node, may_have_read && !was_tracking, asker.session, asker.client);
     keyless
 }
 
@@ -293,6 +304,14 @@ async fn run_here(
     let mut parser = RequestParser::unlimited();
     let args = parser.whole(&request).expect("a request that was parsed before it was queued");
     let caller = asker.session.caller(node.config().cluster.consistency);
+    if asker.session.is_restricted
+        && let Err(text) = rights::check(node, asker.session, asker.client, command.spec, &args)
+    {
+        return ReplyWriter::holding(out, caller.version).error_bytes(&text);
+    }
+    if command.spec.id == CommandId::Wait {
+        return wait::at_once(node, &args, asker.session, &mut ReplyWriter::holding(out, caller.version));
+    }
     if command.flushes() {
         return databases::flush(node, command.spec, &args, partition, caller, asker, out.copied_mut()).await;
     }

@@ -53,6 +53,7 @@ pub fn refuse(args: &Args<'_>, text: Vec<u8>, asker: &mut Asker<'_>) -> Vec<u8> 
         return text;
     }
     let _ = asker.session.transaction.take();
+    asker.session.transaction.unwatch();
     asker.show_transaction();
     let reason = text.strip_prefix(b"ERR ").unwrap_or(&text);
     [b"EXECABORT Transaction discarded because of: ", reason].concat()

@@ -70,7 +70,7 @@ impl Connection {
 
     /// May its reads be answered by a relay? Nobody has to look at each of them.
     pub(super) fn may_be_relayed(&mut self, view: &View) -> bool {
-        self.session.keep_up(&view.users)
+        rights::keep_up(&mut self.session, &self.place.client, &view.users)
             && self.takes_the_short_way()
             && self.takes_short_rows()
             && rights::allow_all_short(&self.session, &self.input)
@@ -110,7 +110,7 @@ impl Connection {
         }
         self.place.client.set_buffers(self.request_bytes(), 0);
         let view = self.node.view_guard();
-        if !self.session.keep_up(&view.users) {
+        if !rights::keep_up(&mut self.session, &self.place.client, &view.users) {
             return Taken { consumed: 0, after: After::Close, done_at: began };
         }
         let (mut parser, input) = (std::mem::take(&mut self.parser), std::mem::take(&mut *self.input));

@@ -17,6 +17,7 @@ use tokio::io::AsyncReadExt;
 
 use super::{Connection, Due, READ_BYTES, Until};
 use crate::admin::stats::Counter;
+use crate::dispatch::rights;
 use crate::executor::worker_number;
 use crate::net::clients::{Client, Flag};
 use crate::net::input::Input;
@@ -179,7 +180,9 @@ impl Connection {
         if self.input.len() > self.node.live.client_query_buffer_limit() {
             return Ok(false);
         }
-        if self.was_overtaken() {
+        if self.listens()
+            && !rights::keep_up(&mut self.session, &self.place.client, &self.node.view_guard().users)
+        {
             return Ok(false);
         }
         loop {
@@ -215,11 +218,6 @@ impl Connection {
                 Heard::Wake | Heard::Ready => {}
             }
         }
-    }
-
-    /// It has begun to listen or to watch while its user changed, so that nobody has asked the new rules.
-    fn was_overtaken(&self) -> bool {
-        self.listens() && !self.session.is_up_to_date(&self.node.view_guard().users)
     }
 
     fn listens(&self) -> bool {

@@ -185,13 +185,15 @@ impl Tracker {
         &self,
         client: &Client,
         keys: impl Iterator<Item = &'k [u8]>,
-        is_sure: bool,
+        is_sure: impl FnOnce() -> bool,
         hears_all: bool,
         bounds: Bounds,
         terms: &Terms,
     ) {
         let mut state = self.state();
         let State { table, clients, .. } = &mut *state;
+        // Under the lock: who ends that afterwards finds this cache filled.
+        let is_sure = is_sure();
         if let Some(tracked) = clients.get_mut(&client.id) {
             let was_passed = std::mem::replace(&mut tracked.cache, Cache::Filled) == Cache::Passed;
             if was_passed && hears_all {
