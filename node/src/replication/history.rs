@@ -24,8 +24,8 @@ pub const PATH_MAX: usize = 8;
 const EFFECTS_PER_WATCHED: usize = 8;
 /// Watched places that are remembered at most: each new one is compared with all.
 const PLACES_MAX: usize = 256;
-/// A watch lasts for so many backlogs: it may begin behind effects that are not counted yet.
-const WATCHED_TIMES: u32 = 2;
+/// A watch lasts for so many laps: the first may be nearly over, and it may begin behind effects that are not counted yet.
+const WATCHED_LAPS: u8 = 3;
 
 /// One copy's path and backlog.
 #[derive(Debug, Default)]
@@ -40,8 +40,8 @@ pub struct History {
     backlog_max: u32,
     /// Others may have copies that are to be brought up to date one day.
     is_kept: bool,
-    /// Effects after which the backlog no longer reaches back to where somebody began to watch.
-    watched_for: u32,
+    /// After so many laps of the backlog it no longer reaches back to where somebody began to watch.
+    watched_laps: u8,
 }
 
 impl History {
@@ -97,7 +97,7 @@ impl History {
 
     /// Effects are remembered, or (where there is nobody who could have missed them) not.
     pub fn keep(&mut self, is_kept: bool) {
-        if self.is_kept && !is_kept && self.watched_for == 0 {
+        if self.is_kept && !is_kept && self.watched_laps == 0 {
             self.backlog = VecDeque::new();
         }
         self.is_kept = is_kept;
@@ -105,7 +105,7 @@ impl History {
 
     /// A key is watched: effects are remembered, whether or not others have copies, for as long as they can lead back here.
     pub fn watch(&mut self) {
-        self.watched_for = self.backlog_max.saturating_mul(WATCHED_TIMES);
+        self.watched_laps = WATCHED_LAPS;
     }
 
     /// The same, for the key at a place from a `sequence` of this era on, which is not in the past. Of that place it tries to
@@ -147,12 +147,14 @@ impl History {
         if let Some(untouched) = &mut self.untouched {
             untouched.touch(place, last.sequence);
         }
-        if self.watched_for == 1 && !self.is_kept {
-            self.backlog = VecDeque::new();
+        if self.watched_laps > 0 && last.sequence.is_multiple_of(self.backlog_max.into()) {
+            self.watched_laps -= 1;
+            if self.watched_laps == 0 && !self.is_kept {
+                self.backlog = VecDeque::new();
+            }
         }
-        self.watched_for = self.watched_for.saturating_sub(1);
         match place {
-            Some(place) if (self.is_kept || self.watched_for > 0) && self.backlog_max > 0 => {
+            Some(place) if (self.is_kept || self.watched_laps > 0) && self.backlog_max > 0 => {
                 self.remember(place);
             }
             _ => self.backlog.clear(),

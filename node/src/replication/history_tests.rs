@@ -190,7 +190,7 @@ fn without_copies_a_backlog_goes_once_no_watch_can_use_it() {
     history.begin(Epoch(1));
     history.watch();
     let watched = history.position().unwrap();
-    let after = [32, 32].map(|steps| {
+    let after = [32, 64].map(|steps| {
         (0..steps).for_each(|place| history.step(Some(HashPosition::new(place))));
         (history.since(watched).is_some(), history.memory_bytes() > 0)
     });
