@@ -135,12 +135,12 @@ fn a_transaction_neither_waits_for_copies_nor_keeps_rights_that_its_user_has_los
     let cluster = Cluster::start(1);
     assert!(ask(&mut cluster.client(0), "ACL SETUSER bob on >pw +@all").is_ok());
     let mut bob = login(&cluster, 0, false);
-    for words in ["MULTI", "WAIT 9 0", "ACL SETUSER bob -@all", "ACL SETUSER bob +@all"] {
+    for words in ["MULTI", "WAIT 9 0", "ACL SETUSER bob -@all", "ACL SETUSER bob +@all", "SELECT 1"] {
         assert_eq!(ask(&mut bob, words).error(), None);
     }
     let reply = ask(&mut bob, "EXEC");
     assert!(
-        matches!(reply.items(), [Reply::Integer(0), lost, again] if lost.is_ok() && is_denied(again)),
+        matches!(reply.items(), [Reply::Integer(0), lost, again, select] if lost.is_ok() && is_denied(again) && select.is_ok()),
         "{reply:?}"
     );
 }

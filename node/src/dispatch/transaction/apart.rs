@@ -38,8 +38,7 @@ use crate::store::database::stored;
 /// Messages of a transaction that go to the other nodes together, and the bytes of each.
 const MESSAGES_AT_ONCE: usize = 64;
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
-const USER_CHANGED: &[u8] =
-    b"-NOPERM the user of this connection was changed or deleted while its transaction ran\r\n";
+const CLOSED: &[u8] = b"-ERR not run: this connection is being closed\r\n";
 
 /// Must the command be run between batches, given what was queued?
 #[must_use]
@@ -272,9 +271,11 @@ pub(super) async fn run_keyless(
     for together in runs.flat_map(|run| run.chunks(MESSAGES_AT_ONCE)) {
         let began = node.clock().now();
         // They were allowed when they were queued, and those before them may have taken any time.
-        if !rights::keep_up(asker.session, asker.client, &node.view_guard().users) {
-            asker.session.closing = true;
-            together.iter().for_each(|_| keyless.push(USER_CHANGED.into()));
+        let has_user = rights::keep_up(asker.session, asker.client, &node.view_guard().users);
+        asker.session.closing |= !has_user;
+        let is_closed = !has_user || asker.client.is_killed();
+        if is_closed && !has_begun(together[0], partition) {
+            together.iter().for_each(|_| keyless.push(CLOSED.into()));
         } else if together.len() == 1 || asker.session.user().since != user {
             for command in together {
                 let (request, mut reply) = (in_one_piece(taken.request(command)).await, Rope::new());
@@ -293,6 +294,11 @@ pub(super) async fn run_keyless(
     keyless
 }
 
+/// Is it too late to refuse a command? The unit of `partition` has flushed that one, and those behind a `SELECT` mean its database.
+fn has_begun(command: &Queued, partition: Option<PartitionId>) -> bool {
+    command.spec.id == CommandId::Select || command.flushes() && partition.is_some()
+}
+
 async fn run_here(
     node: &Arc<Node>,
     command: &Queued,
@@ -305,6 +311,7 @@ async fn run_here(
     let args = parser.whole(&request).expect("a request that was parsed before it was queued");
     let caller = asker.session.caller(node.config().cluster.consistency);
     if asker.session.is_restricted
+        && !has_begun(command, partition)
         && let Err(text) = rights::check(node, asker.session, asker.client, command.spec, &args)
     {
         return ReplyWriter::holding(out, caller.version).error_bytes(&text);
