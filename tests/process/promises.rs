@@ -122,7 +122,9 @@ fn wait_is_not_ended_by_what_came_too_late_for_an_earlier_command() {
     wait::until("it waits", PATIENCE, || {
         if other.figure("blocked_clients") == 1 { Ok(()) } else { Err("not yet".into()) }
     });
-    other.send(format!("LPUSH jobs 1\r\nCLIENT UNBLOCK {id} ERROR\r\n").as_bytes()).expect("a pipeline");
-    assert!([other.reply(), other.reply(), waiter.reply()].iter().all(Result::is_ok));
+    for words in ["MULTI", "LPUSH jobs 1", &format!("CLIENT UNBLOCK {id} ERROR"), "EXEC"] {
+        assert_eq!(other.call(words).expect("a reply").error(), None);
+    }
+    assert_eq!(waiter.reply().expect("a job").error(), None);
     assert_eq!(waiter.call("WAIT 0 0").expect("WAIT"), Reply::Integer(0));
 }
