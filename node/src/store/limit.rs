@@ -304,7 +304,7 @@ impl Node {
 
     fn limited_room(&self, bytes: usize, resident: usize) -> Room {
         let (excess, policy) = (self.excess(bytes), self.policy());
-        if bytes <= SHORT_BYTES_MAX && policy.is_some() && !self.limit.ration.take(bytes) {
+        if bytes <= SHORT_BYTES_MAX && policy.is_some() && !self.takes_ration(bytes) {
             return Room::Later;
         }
         let room = match (excess, policy) {
@@ -325,7 +325,15 @@ impl Node {
         Room::Enough
     }
 
-    /// The same for all other nodes that have copies of this partition, as far as they have said that there is none.
+    fn takes_ration(&self, bytes: usize) -> bool {
+        if self.limit.ration.stops_at(self.store().counted_bytes()) {
+            self.limit.here.ask();
+            return false;
+        }
+        self.limit.ration.take(bytes)
+    }
+
+    /// As [`Self::room`] for all other nodes that have copies of this partition, as far as they have said that there is none.
     #[inline]
     pub fn room_on_copies(&self, id: PartitionId, bytes: usize) -> Room {
         if self.limit.peers.is_any_short() {
@@ -369,7 +377,7 @@ pub async fn run(node: Arc<Node>) {
                 Pace::Wait => tokio::time::sleep(ROUND).await,
                 Pace::Done => drop(tokio::time::timeout(rest.max(ROUND), node.limit.here.asked()).await),
             }
-            if node.clock().now().since(looked) >= pause {
+            if node.clock().now().since(looked) >= pause || node.limit.ration.is_look_due() {
                 break;
             }
         }

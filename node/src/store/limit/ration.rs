@@ -2,9 +2,10 @@
 //!
 //! For: workers that leave gaps faster than one thread closes them (`gather`), as when entries of another size replace all
 //! others. A few writes alone notice nothing, and none is stopped for long: it may be something else that takes the memory.
+//! And a node that fills while the thread that looks has no processor: it grows up to a mark, and then waits for the look.
 //! Not here: long values, which wait (`swell`), when resident memory is looked at (`watch`).
 
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::swell::PATIENCE;
@@ -24,12 +25,18 @@ const WRITTEN_BYTES_MIN: u64 = 64 << 10;
 const MOVED_TIMES: usize = 8;
 /// Patience lasts so much longer while gaps are being closed and the ceiling is kept: well below the time of a request.
 const PATIENCE_TIMES: u32 = 3;
+/// Data that grows is taken to make so many times its bytes resident at most.
+const RESIDENT_TIMES: u64 = 2;
 const UNBOUNDED: i64 = i64::MAX;
 
 /// What may be written until the next look.
 pub struct Ration {
     /// Bytes; the last write may go beyond. Workers only read it while it is [`UNBOUNDED`].
     left: AtomicI64,
+    /// Data may grow up to so many bytes.
+    mark: AtomicU64,
+    /// A write waits there.
+    is_look_due: AtomicBool,
 }
 
 /// How much patience is spent since far too much has been resident.
@@ -55,14 +62,45 @@ impl Strain {
     }
 }
 
+/// By how much data may grow until the next look, unless the limit stops it sooner or [`Strain`] decides; all in bytes.
+pub(super) fn growth_max(resident: u64, used: u64, limit: u64) -> Option<u64> {
+    let over = resident.saturating_sub(limit);
+    let bytes = limit.saturating_add(limit / CEILING_PART).saturating_sub(resident) / RESIDENT_TIMES;
+    (over <= limit / OVER_PART && bytes < limit.saturating_sub(used)).then_some(bytes)
+}
+
 impl Ration {
     pub(super) fn new() -> Self {
-        Self { left: AtomicI64::new(UNBOUNDED) }
+        Self {
+            left: AtomicI64::new(UNBOUNDED),
+            mark: AtomicU64::new(u64::MAX),
+            is_look_due: AtomicBool::new(false),
+        }
     }
 
     /// With what [`Strain::look`] has found. True if writes may be waiting for this.
     pub(super) fn renew(&self, bytes: Option<u64>) -> bool {
         self.left.swap(bytes.map_or(UNBOUNDED, |bytes| bytes as i64), Relaxed) <= 0
+    }
+
+    /// Data may grow up to so many bytes. True if writes may be waiting for this.
+    pub(super) fn move_mark(&self, bytes: Option<u64>) -> bool {
+        self.mark.store(bytes.unwrap_or(u64::MAX), Relaxed);
+        self.is_look_due.swap(false, Relaxed)
+    }
+
+    /// Has a write to wait for a look, with so many bytes of data? Then that is due.
+    pub(super) fn stops_at(&self, data: u64) -> bool {
+        let is_beyond = data > self.mark.load(Relaxed);
+        if is_beyond {
+            self.is_look_due.store(true, Relaxed);
+        }
+        is_beyond
+    }
+
+    /// Does a write wait at the mark?
+    pub(super) fn is_look_due(&self) -> bool {
+        self.is_look_due.load(Relaxed)
     }
 
     /// Are writes slowed down?
@@ -107,6 +145,20 @@ mod tests {
             [None, Some(250), None],
             "the limit was lowered"
         );
+    }
+
+    #[test]
+    fn a_node_that_fills_waits_for_a_look_half_way_to_the_ceiling() {
+        let figures = [(300, 300), (1000, 900), (1000, 990), (1080, 900)];
+        assert_eq!(
+            figures.map(|(resident, used)| growth_max(resident, used, 1000)),
+            [Some(400), Some(50), None, None]
+        );
+        assert_eq!(growth_max(0, 0, 0), None);
+        let ration = Ration::new();
+        assert!(!ration.move_mark(Some(50)) && !ration.stops_at(50) && !ration.is_look_due());
+        assert!(ration.stops_at(51) && ration.is_look_due());
+        assert!(ration.move_mark(None) && !ration.stops_at(51) && !ration.is_look_due());
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::Excess;
 use super::again::Again;
 use super::overhead::{DATA_MIN, tolerance};
 use super::pages::LargePages;
-use super::ration::Strain;
+use super::ration::{Strain, growth_max};
 use super::shares::Shares;
 use super::shedding::Shedding;
 use super::vacancy::Vacancy;
@@ -128,8 +128,9 @@ impl Watch {
         let taken = resident.saturating_sub(self.held) + node.limit.overhead.reserved(data, limit);
         node.limit.brim.note(node, resident, now);
         node.limit.swell.note(taken, limit, now);
-        if node.limit.ration.renew(self.strain.look(taken, limit, now, node.limit.is_gathering.load(Relaxed)))
-        {
+        let written = self.strain.look(taken, limit, now, node.limit.is_gathering.load(Relaxed));
+        let mark = growth_max(taken, node.used_memory(), limit).map(|more| data + more);
+        if node.limit.ration.renew(written) | node.limit.ration.move_mark(mark) {
             node.notify_changed();
         }
         let near = limit / NEAR_PART;
