@@ -44,7 +44,7 @@ use crate::net::portion::Portions;
 use crate::replication::links::Links;
 use crate::saved::Left;
 use crate::script::Scripts;
-use crate::script::cache::Kind;
+use crate::script::runs::Kind;
 use crate::store::expire::Expiry;
 use crate::store::limit::Limit;
 use crate::store::{Databases, Garbage, Janitor, Store};
@@ -195,8 +195,9 @@ impl Node {
         let store = Arc::downgrade(&node);
         node.cluster.tell_holds_keys(move || store.upgrade().is_none_or(|node| node.store.holds_keys()));
         let scripts = Arc::clone(&node.scripts);
-        node.cluster
-            .tell_kills(move |functions| scripts.kill(if functions { Kind::Function } else { Kind::Script }));
+        node.cluster.tell_kills(move |functions| {
+            scripts.runs.kill(if functions { Kind::Function } else { Kind::Script })
+        });
         node.adopt(view);
         Ok(node)
     }
@@ -244,7 +245,7 @@ impl Node {
         F: Future<Output = ()> + Send + 'static,
     {
         let now = self.clock.now();
-        self.executor.spawn_where(|worker| !self.scripts.is_slow(worker, now), task);
+        self.executor.spawn_where(|worker| !self.scripts.runs.is_slow(worker, now), task);
     }
 
     /// A name of this run of the process, 40 hexadecimal digits.

@@ -224,7 +224,7 @@ fn describe(function: &Function, reply: &mut ReplyWriter<'_>) {
 pub fn stats(known: &Known, scripts: &Scripts, now: Tick, reply: &mut ReplyWriter<'_>) {
     reply.map(2);
     reply.bulk(b"running_script");
-    match scripts.running_function() {
+    match scripts.runs.running_function() {
         Some(running) => {
             reply.map(3);
             reply.bulk(b"name");

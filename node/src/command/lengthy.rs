@@ -22,7 +22,7 @@ use super::repeats::repeated_bytes;
 use super::unit::Unit;
 use super::{Names, bitmap, geo, list, sorted_set, stream};
 use crate::replication::effect::Reach;
-use crate::script::cache::{digest_again, parse_hex};
+use crate::script::digest::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::hash::PACKED_FIELDS_MAX;
 use crate::store::{Collection, Keyspace, List, Source, Stream, ValueRef, integer};

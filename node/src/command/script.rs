@@ -11,7 +11,7 @@ use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::args::{NOT_AN_INTEGER, integer};
 use super::{Call, SYNTAX_ERROR};
-use crate::script::cache::{digest_again, parse_hex};
+use crate::script::digest::{digest_again, parse_hex};
 use crate::script::{Digest, Scripts, digest, vm};
 
 /// The answer to a digest that nobody knows.

@@ -16,7 +16,7 @@ use super::parts::{Task, TaskRequest, TaskState};
 use crate::command::script::{NO_SCRIPT, is_left_out};
 use crate::node::Node;
 use crate::script::Digest;
-use crate::script::cache::parse_hex;
+use crate::script::digest::parse_hex;
 
 /// The version of the peer protocol from which on such calls are understood.
 pub(super) const SINCE: u8 = 21;

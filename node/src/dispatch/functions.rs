@@ -42,9 +42,9 @@ use crate::command::{function, subcommand};
 use crate::env::Tick;
 use crate::net::forward::Answer;
 use crate::node::Node;
-use crate::script::cache::Kind;
 use crate::script::functions::{MARGIN, VALID};
 use crate::script::library::{Change, Libraries, Policy, Shelf};
+use crate::script::runs::Kind;
 use crate::script::vm;
 use crate::store::reserved::FUNCTIONS_SLOT;
 
@@ -72,7 +72,7 @@ pub fn run(
                 batch.reply(caller.version).error(&text);
             }
         }
-        CommandId::FunctionKill if node.scripts.kill(Kind::Function) => batch.reply(caller.version).ok(),
+        CommandId::FunctionKill if node.scripts.runs.kill(Kind::Function) => batch.reply(caller.version).ok(),
         CommandId::FunctionKill => batch.reply(caller.version).error(NOT_BUSY),
         CommandId::FunctionHelp => {
             subcommand::help("FUNCTION", function::HELP, &mut batch.reply(caller.version));

@@ -29,7 +29,9 @@ use crate::command::subcommand;
 use crate::command::unit::put_request;
 use crate::env::random::random;
 use crate::node::Node;
-use crate::script::cache::{Kind, SCRIPT_BYTES_MAX, digest_again, hex_digits, parse_hex};
+use crate::script::cache::SCRIPT_BYTES_MAX;
+use crate::script::digest::{digest_again, hex_digits, parse_hex};
+use crate::script::runs::Kind;
 use crate::script::{Digest, digest, vm};
 
 /// How long another node may take to say what it knows.
@@ -74,7 +76,7 @@ pub fn run(
         _ => return false,
     };
     match spec.id {
-        CommandId::ScriptKill if node.scripts.kill(Kind::Script) => reply.ok(),
+        CommandId::ScriptKill if node.scripts.runs.kill(Kind::Script) => reply.ok(),
         CommandId::ScriptKill => reply.error(NOT_BUSY),
         CommandId::ScriptDebug if args[2].eq_ignore_ascii_case(b"no") => reply.ok(),
         CommandId::ScriptDebug => reply.error("ERR there is no debugger for scripts"),
@@ -261,7 +263,7 @@ async fn flush(node: &Arc<Node>, args: &Args<'_>, caller: Caller, reply: &mut Re
 
 /// Ends what runs on any node now; a node that does not answer is left out.
 pub(super) async fn kill(node: &Arc<Node>, kind: Kind, reply: &mut ReplyWriter<'_>) {
-    let here = node.scripts.kill(kind);
+    let here = node.scripts.runs.kill(kind);
     let elsewhere = node.cluster().kill_elsewhere(kind == Kind::Function).await;
     if here || elsewhere { reply.ok() } else { reply.error(NOT_BUSY) }
 }

@@ -22,7 +22,7 @@ use korum_protocol::id::{Epoch, Incarnation};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use super::cache::{Digest, digest};
+use super::digest::{Digest, digest};
 use super::library::{Function, Libraries, Library};
 use crate::env::Tick;
 use crate::executor::lock;

@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! vm        one interpreter a thread, what it has compiled; ceiling  its memory; collector  when its garbage goes
+//! cache     the scripts that this node knows; digest  their names; runs  those that run now
 //! library   libraries of functions as values; functions  those that this node knows, and until when
 //! watch     how long a script may go on, for whom it runs, its random numbers; reputation  which have taken long
 //! prelude   the globals that scripts see, in Lua; natives  what it builds them from
@@ -20,6 +21,7 @@ pub mod cache;
 mod ceiling;
 mod collector;
 pub mod convert;
+pub mod digest;
 pub mod format;
 pub mod functions;
 mod header;
@@ -35,8 +37,10 @@ pub mod pack;
 pub mod pattern;
 pub mod raise;
 pub mod reputation;
+pub mod runs;
 pub mod text;
 pub mod vm;
 pub mod watch;
 
-pub use cache::{Digest, Scripts, digest};
+pub use cache::Scripts;
+pub use digest::{Digest, digest};

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 
-use super::cache::hex;
+use super::digest::hex;
 use super::format::general;
 use super::text::Guard;
 use super::vm::{CHUNK_NAME, FUNCTION_CHUNK_NAME};

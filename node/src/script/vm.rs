@@ -19,8 +19,9 @@ use korum_protocol::resp::Args;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, LuaString, StdLib, Table, Value};
 
-use super::cache::{Digest, Kind, Scripts, hex};
+use super::cache::Scripts;
 use super::ceiling::{self, MEMORY_MAX, VALUE_BYTES, make};
+use super::digest::{Digest, hex};
 use super::functions::Kept;
 use super::header::Header;
 use super::host::{Commands, Terms};
@@ -28,6 +29,7 @@ use super::invoke::Host;
 use super::library::{self, Function as FunctionOf, Library};
 use super::natives::natives;
 use super::reputation::Name;
+use super::runs::Kind;
 use super::watch::{Running, Watch};
 use super::{convert, invoke, raise};
 use crate::command::Call;
@@ -131,7 +133,7 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         call.scripts.keep(script.digest, script.source);
         let scripts = call.scripts;
         vm.watch.begin(&vm.lua, scripts, Running::Script, scripts.time_limit());
-        let _running = scripts.begin(Kind::Script, worker(), None);
+        let _running = scripts.runs.begin(Kind::Script, worker(), None);
         let reads_only = header.reads_only || script.reads_only;
         let terms = Terms { slot: script.slot, reads_only, allows_full: header.allows_full };
         let commands = Commands::new(call, &vm.lua, &vm.watch, terms)?;
@@ -153,8 +155,11 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
         let function = vm.function_of(which.kept, &which.function.name, call.scripts)?;
         let scripts = call.scripts;
         vm.watch.begin(&vm.lua, scripts, Running::Function, scripts.time_limit());
-        let _running =
-            scripts.begin(Kind::Function, worker(), Some((&which.function.name, which.command, which.words)));
+        let _running = scripts.runs.begin(
+            Kind::Function,
+            worker(),
+            Some((&which.function.name, which.command, which.words)),
+        );
         let (reads_only, allows_full) = (which.function.reads_only(), which.function.allows_full());
         let commands =
             Commands::new(call, &vm.lua, &vm.watch, Terms { slot: which.slot, reads_only, allows_full })?;

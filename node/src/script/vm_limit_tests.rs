@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Room;
-use crate::script::cache::Kind;
+use crate::script::runs::Kind;
 
 #[test]
 fn a_script_that_does_not_end_is_ended_and_keeps_what_it_wrote() {
@@ -170,7 +170,7 @@ fn a_script_can_be_killed() {
     let scripts = Arc::clone(&room.scripts);
     let killer = std::thread::spawn(move || {
         let until = Instant::now() + Duration::from_secs(30);
-        while !scripts.kill(Kind::Script) {
+        while !scripts.runs.kill(Kind::Script) {
             assert!(Instant::now() < until, "the script never ran");
             std::thread::yield_now();
         }

@@ -13,7 +13,8 @@ use std::time::Duration;
 use korum_protocol::acl::User;
 use mlua::{HookTriggers, Lua, VmState};
 
-use super::cache::{Kind, Scripts};
+use super::cache::Scripts;
+use super::runs::Kind;
 use super::{collector, invoke};
 use crate::command::LENGTHY;
 use crate::env::{Clock, Tick};
@@ -83,7 +84,7 @@ impl Watch {
         // Not cloned for each run: all threads would write to the same count.
         let held = self.scripts.take().map(|(held, _)| held).filter(|held| Arc::ptr_eq(held, scripts));
         self.scripts
-            .replace(Some((held.unwrap_or_else(|| Arc::clone(scripts)), scripts.kills(running.kind()))));
+            .replace(Some((held.unwrap_or_else(|| Arc::clone(scripts)), scripts.runs.kills(running.kind()))));
         self.work.take();
         collector::begin(lua);
         self.is_resp3.set(false);
@@ -162,7 +163,7 @@ impl Watch {
         let running = self.running.get();
         let kind = running.kind();
         let is_killed =
-            self.scripts.borrow().as_ref().is_some_and(|(scripts, kills)| scripts.kills(kind) != *kills);
+            self.scripts.borrow().as_ref().is_some_and(|(scripts, kills)| scripts.runs.kills(kind) != *kills);
         let text = if is_killed && running != Running::Load {
             let name = if running == Running::Script { "SCRIPT" } else { "FUNCTION" };
             format!("ERR Script killed by user with {name} KILL.")
