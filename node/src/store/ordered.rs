@@ -13,7 +13,7 @@ use std::ops::{Bound, RangeBounds};
 
 use super::allocator::fitting;
 use super::gather::Mover;
-use super::growth::{clone_with_room, reserve_one};
+use super::growth::{clone_with_room, joining, reserve_one};
 
 /// Most items of a block: the longest still make a short allocation.
 const BLOCK_ITEMS: usize = 64;
@@ -80,13 +80,11 @@ impl<T> Row<T> {
     fn remove(&mut self, Spot { block, offset }: Spot) -> T {
         self.len -= 1;
         let item = self.blocks[block].remove(offset);
-        let joins = |&later: &usize| {
-            (1..self.blocks.len()).contains(&later)
-                && self.blocks[later - 1].len() + self.blocks[later].len() <= JOINED_ITEMS
-        };
         if self.blocks[block].is_empty() {
             self.blocks.remove(block);
-        } else if let Some(later) = (block..block + 2).find(joins) {
+        } else if let Some(later) =
+            joining(self.blocks.len(), block, |at| self.blocks[at].len(), JOINED_ITEMS)
+        {
             let items = self.blocks.remove(later).unwrap_or_default();
             self.blocks[later - 1].extend(items);
         }

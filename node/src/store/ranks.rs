@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use super::gather::{Mover, Scattered};
-use super::growth::clone_with_room;
+use super::growth::{clone_with_room, joining};
 use super::near;
 use super::score::Score;
 
@@ -94,11 +94,6 @@ impl Clone for Block {
     fn clone(&self) -> Self {
         Self { last: self.last, items: clone_with_room(&self.items) }
     }
-}
-
-/// The later one of two neighbours in a row, of which one stands `at` this place, that together are at most half `full`.
-fn joining<T>(row: &[T], at: usize, len: impl Fn(&T) -> usize, full: usize) -> Option<usize> {
-    (at.max(1)..row.len().min(at + 2)).find(|&later| len(&row[later - 1]) + len(&row[later]) <= full / 2)
 }
 
 impl Ranks {
@@ -233,7 +228,7 @@ impl Ranks {
         *len -= 1;
         if blocks[block].items.is_empty() {
             blocks.remove(block);
-        } else if let Some(later) = joining(blocks, block, Block::len, BLOCK_ITEMS_MAX) {
+        } else if let Some(later) = joining(blocks.len(), block, |at| blocks[at].len(), BLOCK_ITEMS_MAX / 2) {
             let next = blocks.remove(later);
             blocks[later - 1].edit(|items| items.extend_from_slice(&next.items));
         } else {
@@ -247,7 +242,9 @@ impl Ranks {
     fn tidy(&mut self, at: usize) {
         if self.chunks[at].blocks.is_empty() {
             self.chunks.remove(at);
-        } else if let Some(later) = joining(&self.chunks, at, |chunk| chunk.blocks.len(), CHUNK_BLOCKS_MAX) {
+        } else if let Some(later) =
+            joining(self.chunks.len(), at, |at| self.chunks[at].blocks.len(), CHUNK_BLOCKS_MAX / 2)
+        {
             let next = Arc::unwrap_or_clone(self.chunks.remove(later));
             let chunk = Arc::make_mut(&mut self.chunks[later - 1]);
             chunk.len += next.len;

@@ -43,17 +43,17 @@ impl Table {
     pub fn remember(&mut self, key: &[u8], id: u64, is_there: impl Fn(u64) -> bool) {
         match self.keys.find(key).and_then(|index| self.keys.get_mut(index)) {
             Some((_, ids)) => {
-                let Err(at) = ids.binary_search(&id) else { return };
-                if ids.len() < ids.capacity() {
-                    ids.insert(at, id);
-                } else {
+                if ids.binary_search(&id).is_ok() {
+                    return;
+                }
+                if ids.len() == ids.capacity() {
                     self.bytes -= size_of_val(&ids[..]);
                     ids.retain(|id| is_there(*id));
                     self.bytes += size_of_val(&ids[..]);
                     // As many come before all are looked at again.
                     ids.reserve(ids.len());
-                    ids.insert(ids.partition_point(|other| *other < id), id);
                 }
+                ids.insert(ids.partition_point(|other| *other < id), id);
             }
             None => {
                 self.keys.push((Bytes::copy_from_slice(key), Ids::from_slice(&[id])));
