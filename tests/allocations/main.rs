@@ -173,6 +173,13 @@ fn pipelined_commands_take_no_allocation_each() {
     }
     assert!(allocating.is_empty(), "{allocating:#?}");
 
+    // Neither do events that nobody hears, or changes of keys that no cache has.
+    let mut listeners = [&first, &second].map(Node::connect);
+    for listener in &mut listeners {
+        run(listener, "CONFIG SET notify-keyspace-events KEA; CLIENT TRACKING ON; PSUBSCRIBE *:expired", 1);
+    }
+    assert!(clients.iter_mut().all(|client| takes_none(client, "SET k value EX 900")));
+
     // Neither does the check of a user's rights, or a key of another database.
     for client in &mut clients {
         run(client, "ACL SETUSER app on >secret ~k* +@all -@dangerous; AUTH app secret; SELECT 1", 1);

@@ -1,12 +1,14 @@
 //! A buffer for a reply that is not written where it is sent from.
 //!
-//! For: what a script gets from a command, and answers whose head is known last, without an allocation for each.
+//! For: what a script gets from a command, answers whose head is known last, and what other nodes are told of a write, without
+//! an allocation for each.
 //! Not here: the replies of a batch (`dispatch::batch`).
 
 use std::cell::Cell;
 use std::mem::take;
 
 use bytes::BytesMut;
+use korum_protocol::rope::Rope;
 
 /// A thread keeps no more room than this, bytes: beside writing so much an allocation does not count.
 const KEPT_BYTES_MAX: usize = 16 << 10;
@@ -19,6 +21,16 @@ thread_local! {
 pub struct Slate {
     /// To be appended to. Whoever splits it takes it out first: a part would keep the whole.
     pub bytes: BytesMut,
+}
+
+impl Slate {
+    /// Lends it as a rope, of which no part may be kept.
+    pub fn lend(mut self, write: impl FnOnce(&mut Rope)) {
+        let mut rope = Rope::new();
+        *rope.copied_mut() = take(&mut self.bytes);
+        write(&mut rope);
+        self.bytes = take(rope.copied_mut());
+    }
 }
 
 impl Default for Slate {

@@ -156,7 +156,7 @@ impl Bench {
         }
         self.copied = out.copied().len() + effects.rope().copied().len();
         (self.count, self.told) = (effects.count(), effects.rope().len());
-        self.notices = effects.notices.take().1;
+        self.notices = effects.notices.take(|_, notices| notices.to_vec());
         for (position, bytes) in effects.iter() {
             let bytes = bytes.into_bytes();
             let mut input = &bytes[..];

@@ -13,11 +13,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec, Group};
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
+use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::reply::encode_header;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
@@ -31,6 +32,7 @@ use super::route::{NOT_SERVED, Port, Route, moved, route};
 use super::transaction::{self, Transaction};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
+use crate::command::slate::Slate;
 use crate::command::unit::put_word;
 use crate::env::Tick;
 use crate::executor::worker_number;
@@ -39,6 +41,8 @@ use crate::net::pubsub::{Message, Topic};
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::store::database::split;
+use crate::store::integer::text_len;
+use crate::store::notice::Name;
 use crate::store::{Classes, Databases, Notice, Source};
 
 /// How long a publisher waits for other nodes: as long as a node may be silent before it is marked down, and a little
@@ -256,30 +260,49 @@ pub fn announce(node: &Node, effects: &mut Effects, databases: &Databases) {
 
 #[cold]
 fn announce_all(node: &Node, effects: &mut Effects, databases: &Databases) {
-    let (classes, notices) = effects.notices.take();
-    let mut requests = Rope::new();
-    for Notice { event, key: stored } in notices {
-        let (room, key) = split(&stored);
-        let database = databases.database(room);
-        let channel = |kind: &str, end: &[u8]| {
-            Bytes::from([format!("__{kind}@{database}__:").as_bytes(), end].concat())
-        };
-        let of_key = classes.contains(Classes::KEYSPACE).then(|| (channel("keyspace", key), event.into()));
-        let of_event = classes
-            .contains(Classes::KEYEVENT)
-            .then(|| (channel("keyevent", event.as_bytes()), stored.slice_ref(key)));
-        for (channel, payload) in of_key.into_iter().chain(of_event) {
+    Slate::default().lend(|requests| {
+        effects.notices.take(|classes, notices| {
+            for Notice { event, key } in notices {
+                let ((room, key), event) = (split(key), event.as_bytes());
+                let mut publish = |front: &[u8], end: &[u8], payload: &[u8]| {
+                    let channel = event_channel(front, databases.database(room), end);
+                    deliver_if_heard(node, &channel, payload, &Source::none());
+                    encode_request(&[b"PUBLISH", &channel[..], payload], requests.copied_mut());
+                };
+                if classes.contains(Classes::KEYSPACE) {
+                    publish(b"__keyspace@", key, event);
+                }
+                if classes.contains(Classes::KEYEVENT) {
+                    publish(b"__keyevent@", event, key);
+                }
+            }
+        });
+        for (channel, payload) in effects.notices.take_published() {
             let message = Message { is_shard: false, channel, payload };
             deliver(node, &message);
-            encode(&message, &mut requests);
+            encode(&message, requests);
         }
+        node.forwards().tell_all(requests);
+    });
+}
+
+fn event_channel(front: &[u8], database: u8, end: &[u8]) -> Name {
+    let digits = [100, 10, 1].map(|unit| b'0' + database / unit % 10);
+    let mut channel = Name::from_slice(front);
+    for part in [&digits[digits.len() - text_len(database.into())..], b"__:", end] {
+        channel.extend_from_slice(part);
     }
-    for (channel, payload) in effects.notices.take_published() {
-        let message = Message { is_shard: false, channel, payload };
-        deliver(node, &message);
-        encode(&message, &mut requests);
+    channel
+}
+
+/// Most events are heard by nobody, and are not worth a message.
+fn deliver_if_heard(node: &Node, channel: &[u8], payload: &[u8], source: &Source) {
+    if node.clients.hub.is_heard(channel) {
+        deliver(
+            node,
+            &Message { is_shard: false, channel: source.keep(channel), payload: source.keep(payload) },
+        );
     }
-    node.forwards().tell_all(&requests);
 }
 
 /// The setting of which events are told.
@@ -305,8 +328,7 @@ pub fn tell_events(node: &Node, peer: Option<NodeId>) {
 pub fn take_told(node: &Node, args: &Args<'_>, source: &Source) -> bool {
     match (&args[0], args.len()) {
         (b"PUBLISH", 3) => {
-            let (channel, payload) = (source.keep(&args[1]), source.keep(&args[2]));
-            deliver(node, &Message { is_shard: false, channel, payload });
+            deliver_if_heard(node, &args[1], &args[2], source);
             true
         }
         // A value that this node refuses is none of another node's business.

@@ -20,12 +20,13 @@ use std::time::Duration;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, Group, key_positions};
 use korum_protocol::id::NodeId;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::Args;
 use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::request::RequestParser;
+use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 
 use super::caller::{Caller, Spared};
+use crate::command::slate::Slate;
 use crate::command::tracking::Outcome;
 use crate::net::clients::Client;
 use crate::net::session::Session;
@@ -34,6 +35,7 @@ use crate::net::tracking::table::Bounds;
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::store::database::split;
+use crate::store::notice::Name;
 
 /// How often a node with such clients looks whether it still has its lease.
 const LOOK: Duration = Duration::from_millis(100);
@@ -156,42 +158,34 @@ pub fn after_transaction(node: &Node, were_unnoted: bool, session: &mut Session,
 #[inline]
 pub fn announce(node: &Node, effects: &mut Effects, spared: Option<Spared>) {
     if effects.notices.has_touched() {
-        announce_all(node, effects, spared);
+        effects.notices.take_touched(|keys| match keys {
+            Some(keys) => tell_keys(node, keys, spared),
+            None => tell_everything(node),
+        });
     }
 }
 
 #[cold]
-fn announce_all(node: &Node, effects: &mut Effects, spared: Option<Spared>) {
-    let (keys, is_all) = effects.notices.take_touched();
-    let tracker = &node.clients.tracker;
-    if is_all {
-        tracker.all_changed(&terms(node));
-    } else {
-        let own = spared.filter(|spared| spared.node.is_none()).map(|spared| spared.client);
-        tracker.changed(keys.iter().map(|key| split(key).1), own, &terms(node));
-    }
-    let interested = tracker.interested();
-    if interested.is_empty() {
-        return;
-    }
-    let mut words: Vec<&[u8]> = vec![b"INVALIDATE"];
-    if !is_all {
-        words.extend(keys.iter().map(|key| split(key).1));
-    }
-    let told = request(&words);
-    let (writer, client) = spared.map_or((None, 0), |spared| (spared.node, spared.client));
-    for peer in interested {
-        if writer == Some(peer) && !is_all {
-            let client = client.to_string();
-            let words = [&[b"CHANGED", client.as_bytes()], &words[1..]].concat();
-            node.forwards().tell(peer, &request(&words));
-        } else {
-            node.forwards().tell(peer, &told);
-        }
+fn tell_keys(node: &Node, keys: &[Name], spared: Option<Spared>) {
+    let (tracker, names) = (&node.clients.tracker, || keys.iter().map(|key| split(key).1));
+    let own = spared.filter(|spared| spared.node.is_none()).map(|spared| spared.client);
+    tracker.changed(names(), own, &terms(node));
+    for peer in tracker.interested() {
+        Slate::default().lend(|told| {
+            let writer = spared.filter(|spared| spared.node == Some(peer));
+            let mut words = ReplyWriter::new(told.copied_mut(), ProtocolVersion::Resp2);
+            words.array(1 + usize::from(writer.is_some()) + keys.len());
+            words.bulk(if writer.is_some() { b"CHANGED" } else { b"INVALIDATE" });
+            if let Some(writer) = writer {
+                words.bulk_integer(writer.client as i64);
+            }
+            names().for_each(|name| words.bulk(name));
+            node.forwards().tell(peer, told);
+        });
     }
 }
 
-/// Names lead to other keys than before at this node: caches everywhere have to hear of it.
+/// Keys are gone that nobody has listed, or names lead to other keys than before: caches everywhere have to hear of it.
 pub fn tell_everything(node: &Node) {
     doubt(node);
     node.clients.tracker.interested().into_iter().for_each(|peer| node.forwards().tell(peer, &everything()));

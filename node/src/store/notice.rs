@@ -5,8 +5,15 @@
 //! Not here: handing them to those who listen (`dispatch::publish`).
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::reserved::is_reserved;
+
+/// Room for so many events or keys is kept for the next command.
+const KEPT_MAX: usize = 16;
+
+/// The name of a key or a channel; a usual one takes no allocation.
+pub type Name = SmallVec<[u8; 96]>;
 
 /// A set of classes of events, and of the two forms in which they are told.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -82,7 +89,7 @@ pub struct Notice {
     /// What: `set`, `expired`.
     pub event: &'static str,
     /// To which key, as it is stored.
-    pub key: Bytes,
+    pub key: Name,
 }
 
 /// The events of one command, as far as they are wanted.
@@ -92,7 +99,7 @@ pub struct Notices {
     list: Vec<Notice>,
     /// Somebody wants to know which keys change.
     is_tracked: bool,
-    touched: Vec<Bytes>,
+    touched: Vec<Name>,
     is_all_touched: bool,
     /// What a script has published: channel and message.
     published: Vec<(Bytes, Bytes)>,
@@ -108,7 +115,7 @@ impl Notices {
     #[inline]
     pub fn add(&mut self, class: Classes, event: &'static str, key: &[u8]) {
         if self.wanted.contains(class) {
-            self.list.push(Notice { event, key: Bytes::copy_from_slice(key) });
+            self.list.push(Notice { event, key: Name::from_slice(key) });
         }
     }
 
@@ -151,10 +158,11 @@ impl Notices {
         std::mem::take(&mut self.published)
     }
 
-    /// Takes what was collected, and in which forms it is told.
-    #[must_use]
-    pub fn take(&mut self) -> (Classes, Vec<Notice>) {
-        (self.wanted, std::mem::take(&mut self.list))
+    /// Takes what was collected: `tell` gets the forms in which that is wanted, and the events.
+    pub fn take<T>(&mut self, tell: impl FnOnce(Classes, &[Notice]) -> T) -> T {
+        let told = tell(self.wanted, &self.list);
+        empty(&mut self.list);
+        told
     }
 
     /// Tells whether the keys that change from now on are wanted.
@@ -168,8 +176,8 @@ impl Notices {
         if self.is_tracked {
             match key {
                 Some(key) if is_reserved(key) => {}
-                Some(key) if self.touched.last().is_none_or(|last| last != key) => {
-                    self.touched.push(Bytes::copy_from_slice(key));
+                Some(key) if self.touched.last().is_none_or(|last| **last != *key) => {
+                    self.touched.push(Name::from_slice(key));
                 }
                 Some(_) => {}
                 None => self.is_all_touched = true,
@@ -184,10 +192,10 @@ impl Notices {
         !self.touched.is_empty() || self.is_all_touched
     }
 
-    /// Takes the keys that have changed, and whether all have.
-    #[must_use]
-    pub fn take_touched(&mut self) -> (Vec<Bytes>, bool) {
-        (std::mem::take(&mut self.touched), std::mem::take(&mut self.is_all_touched))
+    /// Takes the keys that have changed: `tell` gets them, or `None` if all have.
+    pub fn take_touched(&mut self, tell: impl FnOnce(Option<&[Name]>)) {
+        tell((!std::mem::take(&mut self.is_all_touched)).then_some(&self.touched));
+        empty(&mut self.touched);
     }
 
     /// Forgets what was collected.
@@ -197,6 +205,11 @@ impl Notices {
         self.is_all_touched = false;
         self.published.clear();
     }
+}
+
+fn empty<T>(list: &mut Vec<T>) {
+    list.clear();
+    list.shrink_to(KEPT_MAX);
 }
 
 #[cfg(test)]
@@ -233,11 +246,14 @@ mod tests {
         for key in [b"a", b"a", b"b"] {
             notices.touch(Some(key));
         }
-        assert_eq!(notices.take_touched(), (vec![Bytes::from_static(b"a"), Bytes::from_static(b"b")], false));
+        let mut told = Vec::new();
+        notices.take_touched(|keys| told.push(keys.map(<[Name]>::concat)));
         notices.touch(None);
-        assert!(notices.has_touched() && notices.take_touched().1 && !notices.has_touched());
-        let (classes, list) = notices.take();
-        assert_eq!(list, [Notice { event: "set", key: Bytes::from_static(b"a") }]);
+        assert!(notices.has_touched());
+        notices.take_touched(|keys| told.push(keys.map(<[Name]>::concat)));
+        assert_eq!((told, notices.has_touched()), (vec![Some(b"ab".to_vec()), None], false));
+        let (classes, list) = notices.take(|classes, list| (classes, list.to_vec()));
+        assert_eq!(list, [Notice { event: "set", key: Name::from_slice(b"a") }]);
         assert!(classes.contains(Classes::KEYEVENT) && notices.is_empty());
     }
 }

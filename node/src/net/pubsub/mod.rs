@@ -76,6 +76,14 @@ impl Hub {
         count.load(Ordering::SeqCst) > 0
     }
 
+    /// Somebody listens to this channel, or to a pattern that it matches.
+    pub fn is_heard(&self, channel: &[u8]) -> bool {
+        self.has_listeners(false) && {
+            let registry = self.read();
+            registry.count(Topic::Channel, channel) > 0 || registry.matching(channel).next().is_some()
+        }
+    }
+
     /// Subscribes a client; how many subscriptions it has then.
     ///
     /// # Errors

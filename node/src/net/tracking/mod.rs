@@ -17,6 +17,7 @@ use bytes::Bytes;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::resp::ProtocolVersion;
+use smallvec::SmallVec;
 
 use super::clients::{Client, Flag};
 use super::outbox::{Frame, Limits};
@@ -290,7 +291,7 @@ impl Tracker {
     }
 
     /// The nodes that want to be told.
-    pub fn interested(&self) -> Vec<NodeId> {
+    pub fn interested(&self) -> SmallVec<[NodeId; 16]> {
         self.interested.read().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
     }
 
