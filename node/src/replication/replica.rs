@@ -50,8 +50,8 @@ pub enum Refused {
 ///
 /// `row` is the partition's in this node's map. A node that should hold the partition becomes a target
 /// when its primary asks how far its copy has come. What an outdated primary says to a node that holds
-/// nothing is passed over; its effects are refused by every holder, and its successor is one of them, so
-/// it can acknowledge nothing. What the present primary says to a copy that it believes to follow, and that
+/// nothing is passed over; whatever its answers wait for is refused by every holder, and its successor is one of
+/// them, so it can acknowledge nothing. What the present primary says to a copy that it believes to follow, and that
 /// does not, must not be acknowledged: the copy was given up in between.
 ///
 /// # Errors
@@ -70,7 +70,10 @@ pub fn receive(
     if (!is_primary || !partition.follows(sender, *era)) && !makes(Mistake::AnyEra) {
         let is_wanted = row.replica_set.contains(&me) || row.holders.contains(&me);
         match (body, &partition.role) {
-            (Body::Effects { .. }, Role::Replica { .. } | Role::Primary(_)) => {
+            (
+                Body::Effects { .. } | Body::Repair { .. } | Body::Complete { .. },
+                Role::Replica { .. } | Role::Primary(_),
+            ) => {
                 return Err(Refused::NotFollowing(*id));
             }
             (Body::Compare { .. }, Role::Absent | Role::Target { .. }) if is_primary && is_wanted => {

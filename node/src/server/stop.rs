@@ -21,6 +21,8 @@ const SETTLE_WAIT: Duration = Duration::from_millis(500);
 const REPLACED_WAIT: Duration = Duration::from_secs(1);
 /// Longest time for connections to end.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
+/// Longest pause between two looks at what it waits for.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// Why the node ends.
 #[derive(PartialEq, Eq)]
@@ -104,7 +106,7 @@ pub(super) async fn take_part(node: &Node) {
         !node.is_known() && matches!(standing, Standing::Registering | Standing::Serving)
     };
     while is_coming() && node.clock().now() < end {
-        node.changed_within(Duration::from_millis(20)).await;
+        node.changed_within(LOOK_AGAIN).await;
     }
 }
 
@@ -112,13 +114,7 @@ pub(super) async fn take_part(node: &Node) {
 /// was not waits, and is forwarded as soon as the map names another primary. False if nobody else has some of it.
 pub(super) async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
     node.stop_executing();
-    let mut waits = Waits::default();
-    node.store().for_each(|_, partition| {
-        if let Some(primary) = partition.as_primary() {
-            primary.settlement(&mut waits);
-        }
-    });
-    let _ = timeout(SETTLE_WAIT, waits.all()).await;
+    let _ = timeout(SETTLE_WAIT, settled(node)).await;
     if !node.cluster().leave(why).await {
         return false;
     }
@@ -128,6 +124,22 @@ pub(super) async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
     };
     let replaced = timeout(REPLACED_WAIT, views.wait_for(is_replaced)).await;
     matches!(&replaced, Ok(Ok(view)) if view.as_ref().is_some_and(|view| !view.holds(id)))
+}
+
+/// Waits until all holders have what was executed here.
+async fn settled(node: &Node) {
+    loop {
+        let (mut waits, changed) = (Waits::default(), node.changed_within(LOOK_AGAIN));
+        node.store().for_each(|_, partition| {
+            if let Some(primary) = partition.as_primary() {
+                primary.settlement(&mut waits);
+            }
+        });
+        if waits.all().await {
+            return;
+        }
+        changed.await;
+    }
 }
 
 /// Every connection is answered what it has asked, and closed.
