@@ -89,7 +89,7 @@ pub struct PeerCopy {
     pub proposed: Option<Epoch>,
     /// Everything that was ever to be acknowledged by it was, before the link broke.
     pub is_clean: bool,
-    /// Its node had nothing to build on when it was last asked, or was told to remove that.
+    /// Its node was told to remove what it had, since it was last asked.
     pub is_new: bool,
     /// A command has waited for room on its link, since the last write. It lags then, even if it owes nothing.
     pub has_held_up: bool,

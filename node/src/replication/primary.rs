@@ -299,7 +299,7 @@ impl Primary {
         let Some(copy) = self.copies.iter_mut().find(|copy| copy.node == node) else { return false };
         match &copy.stage {
             Stage::Comparing { link, question } if Arc::ptr_eq(link, on) && *question == answer.question => {
-                copy.is_new = answer.standing.is_none();
+                copy.is_new = false;
                 match answer.standing {
                     Some(standing) => copy.stage = Stage::Behind { link: Arc::clone(on), standing },
                     None => copy.begin_stream(answer.partition, self.era, on),

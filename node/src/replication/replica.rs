@@ -87,10 +87,10 @@ pub fn receive(
             _ => return Ok(None),
         }
     }
-    let Partition { keyspace, history, .. } = partition;
+    let Partition { role, keyspace, history, .. } = partition;
     match body {
         Body::Compare { question, path } => {
-            keyspace.drop_arriving(garbage);
+            keyspace.drop_unfinished(garbage);
             let standing = standing(history, path);
             return Ok(Some(Compared { partition: *id, era: *era, question: *question, standing }));
         }
@@ -115,25 +115,36 @@ pub fn receive(
             history.follow(*common, path, steps);
         }
         Body::Passing { bytes } => {
-            history.forget();
-            let mut bytes = *bytes;
+            let (keyspace, mut bytes) = (streamed(keyspace, history), *bytes);
             while !bytes.is_empty() {
                 keyspace.apply(&Effect::decode(&mut bytes)?, source, garbage);
             }
         }
         Body::Chunk { from, to, services, bytes } => {
-            history.forget();
             let range = HashRange { from: HashPosition::new(*from), until: HashPosition::new(*to) };
-            keyspace.apply_chunk(range, services, bytes, source, garbage)?;
+            // So begins the stream to a copy that nobody waits for: what it has would only take room.
+            if range == HashRange::ALL && bytes.is_empty() && matches!(role, Role::Target { .. }) {
+                keyspace.drop_unfinished(garbage);
+                history.forget();
+            }
+            streamed(keyspace, history).apply_chunk(range, services, bytes, source, garbage)?;
         }
         Body::Part { begins, bytes } => {
-            history.forget();
-            keyspace.apply_part(*begins, bytes, source, garbage)?;
+            streamed(keyspace, history).apply_part(*begins, bytes, source, garbage)?
         }
-        Body::Complete { path } => history.replace(path),
+        Body::Complete { path } => {
+            keyspace.adopt_staged(garbage);
+            history.replace(path);
+        }
+        Body::Uses { bytes } if keyspace.is_staging() => keyspace.stage().adopt_uses(bytes),
         Body::Uses { bytes } => keyspace.adopt_uses(bytes),
     }
     Ok(None)
+}
+
+/// Where a stream goes: a copy that stands at a position stays as it is until the stream is complete.
+fn streamed<'k>(keyspace: &'k mut Keyspace, history: &History) -> &'k mut Keyspace {
+    if history.position().is_some() { keyspace.stage() } else { keyspace }
 }
 
 /// Where a copy stands beside its primary's path, if its backlog tells.

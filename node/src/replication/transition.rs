@@ -101,7 +101,7 @@ fn become_primary(
     if partition.as_primary().is_none_or(|primary| primary.era != row.era) {
         let mut unfinished = Garbage::default();
         partition.keyspace.keep_parts(|_| false);
-        partition.keyspace.drop_arriving(&mut unfinished);
+        partition.keyspace.drop_unfinished(&mut unfinished);
         garbage = Some(unfinished).filter(|unfinished| !unfinished.is_empty());
         if view.map.emptied.get(&id) == Some(&row.era) {
             garbage.get_or_insert_default().absorb(&mut partition.keyspace.clear());

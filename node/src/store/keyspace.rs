@@ -77,6 +77,8 @@ pub struct Keyspace {
     pub(super) parts_begun: u64,
     /// The large collection that is being copied to here.
     pub(super) arriving: Option<Box<Arriving>>,
+    /// What will replace all entries (`staged`).
+    pub(super) staged: Option<Box<Self>>,
     /// Keys that were evicted a short while ago.
     pub(super) ghost: Ghost,
     /// Which commands that waited here for clients of other nodes have been served.
@@ -94,10 +96,16 @@ impl Keyspace {
             leaving: Vec::new(),
             parts_begun: 0,
             arriving: None,
+            staged: None,
             ghost: Ghost::default(),
             served: Served::default(),
             databases: Databases::default(),
         }
+    }
+
+    /// An empty one of the same partition.
+    pub(super) fn empty_twin(&self) -> Self {
+        Self { second: self.second, databases: self.databases.clone(), ..Self::new(self.table.seed()) }
     }
 
     /// Tells the time, in Unix seconds, for access marks only.
@@ -149,6 +157,10 @@ impl Keyspace {
     /// All memory held, bytes, estimated only inside collections; O(1).
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
+        self.own_bytes() + self.staged.as_deref().map_or(0, Self::own_bytes)
+    }
+
+    fn own_bytes(&self) -> usize {
         let arriving = self.arriving.as_ref().map_or(0, |arriving| arriving.heap_bytes());
         self.table.memory_bytes() + arriving + self.served.memory_bytes() + self.ghost.heap_bytes()
     }
@@ -366,13 +378,11 @@ impl Keyspace {
     /// Removes everything; what was there is returned, to be dropped where nobody waits.
     #[must_use = "dropping the garbage may take long"]
     pub fn clear(&mut self) -> Garbage {
-        let mut empty = Self::new(self.table.seed());
-        empty.second = self.second;
-        empty.databases = self.databases.clone();
+        let mut empty = self.empty_twin();
         empty.served = std::mem::take(&mut self.served);
         empty.parts_begun = self.parts_begun;
         let mut garbage = Garbage::default();
-        self.drop_arriving(&mut garbage);
+        self.drop_unfinished(&mut garbage);
         let old = std::mem::replace(self, empty);
         garbage.add_table(old.table);
         garbage

@@ -61,6 +61,7 @@ pub mod gather;
 pub mod reclaim;
 pub mod expire;
 pub mod stream;
+mod staged;
 pub mod parts;
 pub mod apply;
 pub mod source;

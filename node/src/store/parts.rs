@@ -266,7 +266,7 @@ impl Keyspace {
     }
 
     /// What has arrived in parts is of no use any more.
-    pub fn drop_arriving(&mut self, garbage: &mut Garbage) {
+    pub(super) fn drop_arriving(&mut self, garbage: &mut Garbage) {
         if let Some(arriving) = self.arriving.take() {
             garbage.add(arriving.value);
         }

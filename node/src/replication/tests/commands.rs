@@ -171,6 +171,8 @@ impl Sim {
             if node.run != self.latest().map.nodes[&holder].incarnation {
                 continue; // that run is gone, and nobody has noticed yet
             }
+            let is_whole = node.partition.history.position().is_some() || node.partition.keyspace.is_empty();
+            assert!(is_whole, "{holder:?} holds a mixture of two contents");
             for (&key, &known) in &self.known {
                 let found = value_of(&node.partition.keyspace, key);
                 assert!(found >= known, "{holder:?} holds {found} for key {key}, {known} was acknowledged");
