@@ -43,6 +43,30 @@ fn a_replica_that_was_dropped_is_not_waited_for_again_before_it_has_caught_up() 
     cluster.wait_ready(PATIENCE);
 }
 
+#[test]
+fn a_copy_that_nobody_writes_outlasts_its_link() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(3, &["--replication", "3"]);
+    let leader = cluster.leader().expect("a leader");
+    let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
+    let [first, second, unwritten] = ["a", "b", "c"].map(|name| cluster.key_of(name, primary));
+    let mut client = cluster.client(primary);
+    let mut write = |key| assert!(client.call(&format!("SET {key} v")).expect("SET").is_ok());
+    write(&unwritten);
+    cluster.network().set_between(&[primary], &[replica], Way::Stalled);
+    write(&first);
+    wait::so("the mute link is given up", || cluster.log(primary).contains("nothing is heard of the peer"));
+    write(&second);
+
+    let mut copy = cluster.cluster_port(replica);
+    assert!(copy.call("READONLY").expect("READONLY").is_ok());
+    let mut read = |key| copy.call(&format!("GET {key}")).expect("GET");
+    wait::so("the replica knows what it has lost", || read(&second).error().is_some());
+    assert_eq!(read(&unwritten).text(), "v");
+    cluster.network().heal();
+    cluster.wait_ready(PATIENCE);
+}
+
 fn write_while_cut_off(value_bytes: usize, consistency: &str) {
     let _alone = alone();
     let cluster = Cluster::start_networked(

@@ -260,11 +260,7 @@ impl Rebalancer {
                     found.ready.push(*task);
                 }
             }
-            if copy.is_required
-                && copy.proposed.is_none()
-                && stalled.contains(&copy.node)
-                && (!copy.is_acknowledged() || copy.has_held_up)
-            {
+            if copy.is_required && copy.proposed.is_none() && stalled.contains(&copy.node) && copy.lags() {
                 found.lagging.push(Move {
                     partition: id,
                     era,

@@ -91,7 +91,7 @@ pub struct PeerCopy {
     pub is_clean: bool,
     /// Its node was told to remove what it had, since it was last asked.
     pub is_new: bool,
-    /// A command has waited for room on its link, since the last write. It lags then, even if it owes nothing.
+    /// A command has waited for it, or for room on its link, since the last write or since it came in step.
     pub has_held_up: bool,
     /// How far it is.
     pub stage: Stage,
@@ -188,6 +188,12 @@ impl PeerCopy {
         matches!(&self.stage, Stage::Live { link, sent, .. } if link.has_acknowledged(*sent))
     }
 
+    /// It owes something, or a command waits for it. Any other is worth keeping, though its node is not reached.
+    #[must_use]
+    pub fn lags(&self) -> bool {
+        self.has_held_up || !self.is_acknowledged() && !self.is_clean
+    }
+
     /// The peer has said that its copy is complete, and it is connected.
     #[must_use]
     pub fn is_complete(&self) -> bool {
@@ -253,7 +259,7 @@ impl PeerCopy {
 
     /// Everything was sent, with the message at `sent`: from now on the copy gets every effect.
     pub(super) fn goes_live(&mut self, link: Arc<Link>, sent: Place) {
-        self.is_clean = false;
+        (self.is_clean, self.has_held_up) = (false, false);
         self.stage = Stage::Live { link, completed: sent, sent };
     }
 

@@ -135,10 +135,11 @@ impl Primary {
         links.filter(|link| link.needs_promise(bytes)).cloned().collect()
     }
 
-    /// Does a command have to wait because the link of a required copy has no room for it? Such copies are marked.
+    /// Does a command have to wait because a required copy is not in step, or its link has no room? Such copies are marked.
     pub fn hold_up_unless(&mut self, has_room: impl Fn(&Link) -> bool) -> bool {
         let holds_up = |copy: &PeerCopy| {
-            copy.is_required && copy.link().is_some_and(|link| !link.is_broken() && !has_room(link))
+            copy.is_required
+                && !matches!(&copy.stage, Stage::Live { link, .. } if !link.is_broken() && has_room(link))
         };
         // Asked first, since `iter_mut` makes readers look at the copies again.
         let waits = self.copies.iter().any(holds_up);

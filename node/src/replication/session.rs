@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use korum_protocol::id::{Incarnation, NodeId};
@@ -35,6 +36,10 @@ pub(super) const DEMAND: u8 = 4;
 pub(super) const VERDICT: u8 = 5;
 /// However full a replica is, it gets a piece within this part of `replica-timeout`: else it would seem to make no progress.
 const HELD_PART: u32 = 4;
+/// After so many times `replica-timeout` in silence a link is given up: in one of them this node may have stood still itself.
+const MUTE_TIMEOUTS: u32 = 2;
+/// That is taken to be so long at least: several signs of life.
+const MUTE_LOOK_MIN: Duration = Duration::from_secs(1);
 
 /// Keeps a link to one run of a peer for as long as the map shows that run up.
 pub async fn keep_link(node: Arc<Node>, peer: NodeId, incarnation: Incarnation) {
@@ -76,9 +81,22 @@ async fn run_link(node: &Arc<Node>, link: &Arc<Link>, connection: PeerConnection
         result = read_answers(node, link, &mut reader) => result,
         () = node.until_gone(link.peer, link.incarnation) => Ok(()),
         () = link.broken() => Ok(()),
+        () = until_mute(node, link) => Err("nothing is heard of the peer".into()),
     };
     if let Err(reason) = result {
         tracing::info!(peer = ?link.peer, %reason, "replication link ended");
+    }
+}
+
+/// Waits until the peer has owed something for long, and said nothing. When its network is back, the system would send that
+/// again only after up to two minutes (`TCP_RTO_MAX`); a new connection is there at once.
+async fn until_mute(node: &Node, link: &Link) {
+    let (mut seen, mut mute) = (None, 0);
+    while mute < MUTE_TIMEOUTS {
+        tokio::time::sleep(node.config().cluster.replica_timeout.max(MUTE_LOOK_MIN)).await;
+        let signs = (!link.is_settled()).then(|| (link.heard(), link.progress()));
+        mute = if signs.is_some() && signs == seen { mute + 1 } else { 0 };
+        seen = signs;
     }
 }
 

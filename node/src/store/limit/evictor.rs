@@ -202,6 +202,7 @@ impl Evictor {
             || !node.is_leased()
             || primary.admits(true) != Admission::Ready
         {
+            primary.hold_up_unless(|_| true);
             return Err(Skip::NotNow);
         }
         if self.hand.resume() {
