@@ -65,7 +65,9 @@ impl Throttle {
 
     /// So many bytes were sent.
     pub fn take(&mut self, bytes: usize) {
-        self.left -= i64::try_from(bytes).unwrap_or(i64::MAX);
+        if self.bytes_per_second > 0 {
+            self.left -= i64::try_from(bytes).unwrap_or(i64::MAX);
+        }
     }
 }
 
@@ -90,9 +92,11 @@ mod tests {
     }
 
     #[test]
-    fn no_limit_never_refuses() {
+    fn no_limit_never_refuses_and_leaves_no_debt() {
         let mut throttle = Throttle::new(0, Tick(0));
         throttle.take(1 << 40);
+        assert!(throttle.has_room());
+        throttle.limit(1000);
         assert!(throttle.has_room());
     }
 }
