@@ -66,6 +66,8 @@ struct Rebalancer {
     silences: Silences,
     /// Partitions of which a copy is under way, at the last look.
     busy: BTreeSet<PartitionId>,
+    /// Since when commands of each wait for a stream.
+    held_up: BTreeMap<PartitionId, Tick>,
     /// When the log told of nodes that have no room for their copies.
     told_full: BTreeMap<NodeId, Tick>,
     /// When all partitions were looked at, and in which membership epoch.
@@ -80,6 +82,8 @@ struct Found {
     has_missed: bool,
     /// Partitions of which a copy is under way.
     busy: BTreeSet<PartitionId>,
+    /// Since when commands of each wait for a stream.
+    held_up: BTreeMap<PartitionId, Tick>,
     /// Copies that wait for a repair or a chunk.
     waiting: Vec<Stream>,
     /// The same, where clients wait for them: they go first.
@@ -106,6 +110,7 @@ pub async fn run(node: Arc<Node>) {
         drop: None,
         silences: Silences::default(),
         busy: BTreeSet::new(),
+        held_up: BTreeMap::new(),
         told_full: BTreeMap::new(),
         looked_at_all: Tick::default(),
         membership_epoch: Epoch(0),
@@ -150,7 +155,7 @@ impl Rebalancer {
             self.busy.iter().for_each(|&id| self.look_at(id, &view, &stalled, now, &mut found));
         }
         self.begin_copies(&mut found);
-        self.busy = found.busy;
+        (self.busy, self.held_up) = (found.busy, found.held_up);
         self.streams.replace(found.awaited.into_iter().chain(found.waiting).collect());
         self.drop_lagging(found.lagging);
         let has_proposed = self.cut_over(&view, found.open, found.ready);
@@ -219,6 +224,7 @@ impl Rebalancer {
             // Waiting for a slow script would hold up this thread, and with it whoever wants to end the script.
             found.has_missed |= !tasks.is_empty();
             found.busy.insert(id);
+            found.held_up.extend(self.held_up.get_key_value(&id));
             // Rather too many than too few.
             tasks.iter().for_each(|task| *found.under_way.entry(task.target).or_default() += 1);
             return;
@@ -260,7 +266,10 @@ impl Rebalancer {
                     found.ready.push(*task);
                 }
             }
-            if copy.is_required && copy.proposed.is_none() && stalled.contains(&copy.node) && copy.lags() {
+            if copy.is_required
+                && copy.proposed.is_none()
+                && (stalled.contains(&copy.node) && copy.lags() || self.takes_too_long(id, copy, now, found))
+            {
                 found.lagging.push(Move {
                     partition: id,
                     era,
@@ -269,6 +278,16 @@ impl Rebalancer {
                 });
             }
         }
+    }
+
+    /// Have commands waited for its stream as long as they would for a replica that acknowledges nothing?
+    fn takes_too_long(&self, id: PartitionId, copy: &PeerCopy, now: Tick, found: &mut Found) -> bool {
+        if !(copy.has_held_up && copy.is_catching_up()) {
+            return false;
+        }
+        let since = self.held_up.get(&id).copied().unwrap_or(now);
+        found.held_up.insert(id, since);
+        now.since(since) >= self.node.config().cluster.replica_timeout
     }
 
     fn tell_of_full(&mut self, full: &BTreeSet<NodeId>, now: Tick) {

@@ -33,6 +33,8 @@ pub struct Stream {
     pub link: Arc<Link>,
     /// Nothing is sent while that has no room.
     pub needs_room: bool,
+    /// Clients wait for it, so it is not throttled.
+    pub is_awaited: bool,
 }
 
 impl Stream {
@@ -40,7 +42,12 @@ impl Stream {
     #[must_use]
     pub fn to(copy: &PeerCopy, partition: PartitionId, keyspace: &Keyspace) -> Option<Self> {
         let link = Arc::clone(copy.link().filter(|_| copy.is_catching_up())?);
-        Some(Self { partition, link, needs_room: copy.may_wait_for_room() && !keyspace.is_empty() })
+        Some(Self {
+            partition,
+            link,
+            needs_room: copy.may_wait_for_room() && !keyspace.is_empty(),
+            is_awaited: copy.is_required,
+        })
     }
 
     /// Sends the next repair, or the next chunk if its bytes fit. `held` is its partition.
@@ -83,12 +90,12 @@ struct Pace {
 }
 
 impl Pace {
-    fn has_room(&mut self, link: &Arc<Link>) -> bool {
-        self.throttle.has_room() && self.window.has_room(link)
+    fn has_room(&mut self, stream: &Stream) -> bool {
+        (stream.is_awaited || self.throttle.has_room()) && self.window.has_room(&stream.link)
     }
 
-    fn note(&mut self, link: &Arc<Link>, sent: &Sent) {
-        self.throttle.take(sent.bytes);
+    fn note(&mut self, link: &Arc<Link>, sent: &Sent, is_awaited: bool) {
+        self.throttle.take(if is_awaited { 0 } else { sent.bytes });
         self.window.add(link, sent.place, sent.bytes);
     }
 }
@@ -124,7 +131,11 @@ impl Streams {
     /// How long it takes until the throttle lets something be sent.
     #[must_use]
     pub fn wait(&self) -> Duration {
-        self.pace.throttle.wait()
+        if self.waiting.first().is_some_and(|stream| stream.is_awaited) {
+            Duration::ZERO
+        } else {
+            self.pace.throttle.wait()
+        }
     }
 
     /// Has a new copy to wait for longer, since its node is full or has refused its next chunk?
@@ -135,7 +146,7 @@ impl Streams {
 
     /// Takes note of what has become of the long chunks for which room was asked.
     pub fn hear(&mut self, now: Tick) {
-        self.questions.hear(now, |link, sent| self.pace.note(link, &sent));
+        self.questions.hear(now, |link, sent| self.pace.note(link, &sent, false));
     }
 
     /// Sends a repair or a chunk to each copy that has room for it, until the slice is full.
@@ -146,8 +157,8 @@ impl Streams {
         self.hear(now);
         let mut bytes = 0;
         self.waiting.retain(|stream| {
-            let Stream { partition: id, link, needs_room } = stream;
-            if bytes >= SLICE_BYTES || !self.pace.has_room(link) {
+            let Stream { partition: id, link, needs_room, is_awaited } = stream;
+            if bytes >= SLICE_BYTES || !self.pace.has_room(stream) {
                 return true;
             }
             if *needs_room && self.questions.is_refused(*id, link) {
@@ -167,7 +178,7 @@ impl Streams {
             };
             if let Some(sent) = stream.send(node, &mut held, fits) {
                 bytes += sent.bytes;
-                self.pace.note(link, &sent);
+                self.pace.note(link, &sent, *is_awaited);
             }
             stream.is_waiting(&held)
         });
