@@ -5,6 +5,7 @@
 //! Sizes fit a machine with two cores; `KORUM_TEST_FULL=1` takes those of the specification.
 
 mod backup;
+mod barred;
 mod blocking;
 mod certificates;
 mod chaos;

@@ -233,6 +233,12 @@ impl Consensus {
         encode(&reply)
     }
 
+    /// The answer to a request that Raft is not to hear of: to who asks, it is as if that was lost.
+    #[must_use]
+    pub fn refusal(why: &str) -> Bytes {
+        encode(&Reply::Failed(why.to_owned()))
+    }
+
     async fn reply(&self, request: &[u8]) -> Result<Reply, String> {
         let request: Request = decode(request)?;
         request.check()?;

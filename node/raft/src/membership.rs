@@ -4,6 +4,7 @@
 //! Not here: who should vote (`cluster::membership` decides).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use korum_protocol::id::NodeId;
@@ -38,6 +39,13 @@ impl Consensus {
         let metrics = self.metrics.borrow();
         let sets = metrics.membership_config.membership().get_joint_config();
         sets.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect()
+    }
+
+    /// Could the nodes that `count` agree on something, with this one and those for which it stands in?
+    pub fn is_quorum(&self, count: impl Fn(NodeId) -> bool) -> bool {
+        let stand_ins = self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let is_there = |node: &&NodeId| **node == self.me || stand_ins.contains(node) || count(**node);
+        self.electorates().iter().all(|voters| 2 * voters.iter().filter(is_there).count() > voters.len())
     }
 
     /// Makes a node a learner, known under this address; does not wait until it has caught up.

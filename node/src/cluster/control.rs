@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use super::ask::exchange;
 use super::liveness::Why;
 use super::shared::{Shared, peer_address};
-use super::{canvass, meet, reform};
+use super::{canvass, meet, reach, reform};
 use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
@@ -149,6 +149,9 @@ fn heartbeat(shared: &Shared, beat: &Heartbeat) -> HeartbeatReply {
     if beat.incarnation < known || matches!(record.liveness, Liveness::Down { .. }) {
         return HeartbeatReply::MarkedDown { known };
     }
+    if reach::is_shunned(shared, beat.node) {
+        return HeartbeatReply::NotConfirmed;
+    }
     leading.watch.heard(beat.node, beat.incarnation, beat.epoch, now);
     match leading.grants.grant(beat.node, beat.incarnation, &shared.timing, now) {
         Some(lease) => HeartbeatReply::Granted { lease_ms: lease.as_millis() as u32, epoch: view.map.epoch },
@@ -272,7 +275,7 @@ async fn propose(shared: &Shared, from: NodeId, change: MapChange) -> ControlRep
 /// `change` makes a new run of a known node known, at this address.
 async fn register(shared: &Shared, node: NodeId, address: String, change: MapChange) -> ControlReply {
     let known = shared.view().and_then(|view| address_in(&view.map, node));
-    if known.as_ref() != Some(&address)
+    if (known.as_ref() != Some(&address) || reach::is_shunned(shared, node))
         && let Some(refusal) = unreachable(shared, node, &address).await
     {
         return refusal;
@@ -354,6 +357,7 @@ async fn see_heirs(shared: &Shared, leaving: NodeId) {
         for (node, run, address) in &missing {
             let is_up = |record: &NodeRecord| record.is_up() && record.incarnation == *run;
             while shared.view().is_some_and(|view| view.map.nodes.get(node).is_some_and(is_up)) {
+                reach::note_waiting(shared, leaving);
                 // A heartbeat alone may have been under way when it ended, an answer alone may be its next run's.
                 let is_heard = lock(&shared.leading).watch.has_heard_since(*node, *run, missed);
                 if is_heard && is_there(shared, *node, address).await {

@@ -17,7 +17,7 @@ use super::lease::Timing;
 use super::liveness::{Decision, Why};
 use super::membership::{Situation, Step, next_step};
 use super::shared::{Shared, peer_address};
-use super::{Standing, control};
+use super::{Standing, control, reach};
 use crate::env::Tick;
 use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
@@ -96,6 +96,9 @@ fn lead(shared: &Arc<Shared>) {
     // That this runs is this node's own sign of life: a heartbeat to itself may still wait for a leader that is
     // gone, and its silence must not cost what only this node holds.
     leading.watch.heard(shared.me(), shared.local.incarnation(), view.map.epoch, now);
+    if leading.grants.leading().is_some_and(|(_, since)| reach::is_deaf(shared, since)) {
+        leading.watch.listen_anew(now);
+    }
     let rereplicate_after = Duration::from_millis(shared.rereplicate_after_ms.load(Relaxed));
     let timing = Timing { rereplicate_after, ..shared.timing };
     for decision in leading.watch.decide(&view.map, &leading.grants, &timing, now) {

@@ -134,6 +134,11 @@ impl Watch {
         self.looked = now;
     }
 
+    /// Silence until now proves nothing.
+    pub fn listen_anew(&mut self, now: Tick) {
+        self.observing_since = now;
+    }
+
     /// This run has dialed, and speaks that version of the peer protocol.
     pub fn meet(&mut self, node: NodeId, incarnation: Incarnation, version: u8, now: Tick) {
         let met = self.met.entry(node).or_insert(Met { incarnation, version, since: now, rests: false });

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, RwLock, mpsc, watch};
 use super::identity::Identity;
 use super::lease::{Grants, Lease, Timing};
 use super::liveness::{EvidenceLog, Watch};
+use super::reach::Askers;
 use super::{Callbacks, Legacy, Standing};
 use crate::env::{Clock, Tick};
 use crate::net::peer::{LocalPeer, PeerEvent, PeerRpc};
@@ -61,6 +62,8 @@ pub(super) struct Shared {
     pub answering: RwLock<()>,
     /// What this node has seen of others.
     pub evidence: Mutex<EvidenceLog>,
+    /// Who reaches this node, and is not reached.
+    pub askers: Mutex<Askers>,
     /// Whom another node named as the leader, when Raft does not know.
     pub hint: Mutex<Option<Hint>>,
     /// Rounds of questions in which members said that they belong to another cluster.

@@ -21,7 +21,7 @@ use super::join::JoinError;
 use super::lease::Lease;
 use super::shared::{About, Leading, Shared, peer_address};
 use super::{Callbacks, Cluster, ClusterOptions, RAFT_DIR, Standing};
-use super::{control, coordinator, heartbeat, join, meet, probe};
+use super::{control, coordinator, heartbeat, join, meet, probe, reach};
 use crate::env::Clock;
 use crate::executor::{blocking, lock};
 use crate::net::peer::{LocalPeer, PeerEvent, PeerHandlers, PeerRpc, PeerServer};
@@ -224,6 +224,7 @@ async fn build(
         known_epoch: AtomicU64::new(known_epoch),
         leading: Mutex::new(Leading::default()),
         evidence: Mutex::default(),
+        askers: Mutex::default(),
         hint: Mutex::default(),
         refused: AtomicU32::new(0),
         standing: watch::channel(Standing::Starting).0,
@@ -347,12 +348,19 @@ fn handlers(shared: &Arc<Shared>) -> PeerHandlers {
     let (raft, control, peers, events) =
         (Arc::clone(shared), Arc::clone(shared), Arc::clone(shared), Arc::clone(shared));
     PeerHandlers {
-        raft: Arc::new(move |_, request| {
+        raft: Arc::new(move |peer, request| {
             let shared = Arc::clone(&raft);
-            Box::pin(async move { shared.consensus.handle(request).await })
+            reach::note(&shared, &peer);
+            Box::pin(async move {
+                if reach::is_shunned(&shared, peer.node) {
+                    return Consensus::refusal("who asks cannot be reached");
+                }
+                shared.consensus.handle(request).await
+            })
         }),
         control: Arc::new(move |peer, request| {
             let shared = Arc::clone(&control);
+            reach::note(&shared, &peer);
             Box::pin(
                 async move { control::handle(&shared, peer.node, peer.cluster_id.is_some(), request).await },
             )
@@ -408,6 +416,7 @@ async fn follow_views(shared: Arc<Shared>) {
                 let stays = view.map.nodes.contains_key(node);
                 if !stays {
                     shared.rpc.forget(*node);
+                    lock(&shared.askers).remove(node);
                     lock(&shared.evidence).clear(*node);
                 }
                 stays

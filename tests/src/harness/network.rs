@@ -58,6 +58,8 @@ struct Shared {
 struct State {
     /// From, to; open when absent.
     ways: HashMap<(usize, usize), Way>,
+    /// The node that can dial, and cannot be dialed.
+    barred: Option<usize>,
     /// Announced peer address to node.
     nodes: HashMap<String, usize>,
     /// Connections that were dialed, by who dialed whom.
@@ -116,6 +118,11 @@ impl Network {
         }
     }
 
+    /// Nothing passes on connections that others dial to this node; its own go on.
+    pub fn bar(&self, node: usize) {
+        lock(&self.shared.state).barred = Some(node);
+    }
+
     /// Asserts that the proxies know who dials: a fault would cut nothing otherwise.
     ///
     /// # Panics
@@ -155,6 +162,7 @@ impl Network {
     /// Everything arrives again.
     pub fn heal(&self) {
         lock(&self.shared.state).held_back = None;
+        lock(&self.shared.state).barred = None;
         lock(&self.shared.state).ways.clear();
         self.shared.changed.send_modify(|version| *version += 1);
     }
@@ -196,6 +204,15 @@ impl Shared {
         }
     }
 
+    /// Returns when this node can be dialed.
+    async fn unbarred(&self, node: usize) -> io::Result<()> {
+        let mut changed = self.changed.subscribe();
+        while lock(&self.state).barred == Some(node) {
+            changed.changed().await.map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
     /// Returns when the way is cut.
     async fn cut(&self, from: usize, to: usize) {
         let mut changed = self.changed.subscribe();
@@ -215,6 +232,7 @@ async fn carry(shared: &Shared, mut dialer: TcpStream, to: usize, port: u16) -> 
     if let Some(from) = from {
         *lock(&shared.state).dials.entry((from, to)).or_default() += 1;
         let both = async {
+            shared.unbarred(to).await?;
             shared.pass(from, to).await?;
             shared.pass(to, from).await
         };
@@ -231,8 +249,8 @@ async fn carry(shared: &Shared, mut dialer: TcpStream, to: usize, port: u16) -> 
     let (dialer_read, dialer_write) = dialer.into_split();
     let (target_read, target_write) = target.into_split();
     let ways = from.map(|from| ((from, to), (to, from)));
-    let there = pump(shared, dialer_read, target_write, ways.map(|ways| ways.0));
-    let back = pump(shared, target_read, dialer_write, ways.map(|ways| ways.1));
+    let there = pump(shared, to, dialer_read, target_write, ways.map(|ways| ways.0));
+    let back = pump(shared, to, target_read, dialer_write, ways.map(|ways| ways.1));
     let ends = async { tokio::try_join!(there, back).map(drop) };
     let Some((there, back)) = ways else { return ends.await };
     tokio::select! {
@@ -244,6 +262,7 @@ async fn carry(shared: &Shared, mut dialer: TcpStream, to: usize, port: u16) -> 
 
 async fn pump(
     shared: &Shared,
+    dialed: usize,
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     way: Option<(usize, usize)>,
@@ -252,6 +271,7 @@ async fn pump(
     loop {
         let read = from.read(&mut piece).await?;
         if let Some((from, to)) = way {
+            shared.unbarred(dialed).await?;
             shared.pass(from, to).await?;
         }
         if read == 0 {

@@ -23,7 +23,7 @@ use super::backoff::Backoff;
 use super::dial::{DialError, Patience, dial};
 use super::rpc::{OnEvent, PEERS_MAX, PeerEvent, RpcError, Trouble};
 use super::{LocalPeer, PeerConnection};
-use crate::env::{Clock, random};
+use crate::env::{Clock, Tick, random};
 use crate::executor::lock;
 
 /// Free connections kept per peer and purpose: Raft sends appends, votes and a snapshot side by side. And as many whose
@@ -62,6 +62,8 @@ struct Slot {
     address: String,
     idle: Vec<PeerConnection>,
     backoff: Backoff,
+    /// When the last reply came.
+    answered: Option<Tick>,
     /// Told of each that is added to `idle`.
     freed: Arc<Notify>,
     dial: Option<Dial>,
@@ -147,6 +149,7 @@ impl Pool {
         }
         self.visit(place, |slot| {
             slot.backoff.succeeded();
+            slot.answered = Some(self.clock.now());
             slot.keep(connection);
         });
     }
@@ -191,6 +194,15 @@ impl Pool {
             slot.backoff.succeeded();
             slot.dial.iter_mut().for_each(|dial| dial.is_outdated = true);
         }
+    }
+
+    /// When a node has last answered any request.
+    pub fn answered(&self, node: NodeId) -> Option<Tick> {
+        let slots = self.slots();
+        [Purpose::Raft, Purpose::Control]
+            .into_iter()
+            .filter_map(|purpose| slots.get(&(node, purpose))?.answered)
+            .max()
     }
 
     /// Ends all that there is of a node.

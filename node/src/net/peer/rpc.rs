@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::pool::{Place, Pool};
 use super::{DialError, LocalPeer, PeerConnection, PeerError, PeerIdentity, dial};
-use crate::env::Clock;
+use crate::env::{Clock, Tick};
 use crate::executor::lock;
 use korum_raft::{RaftTransport, TransportError};
 
@@ -125,6 +125,12 @@ impl PeerRpc {
     #[must_use]
     pub fn address_of(&self, node: NodeId) -> Option<String> {
         lock(&self.book).get(&node).cloned()
+    }
+
+    /// When a node has last answered, in time or not.
+    #[must_use]
+    pub fn answered(&self, node: NodeId) -> Option<Tick> {
+        self.pool.answered(node)
     }
 
     /// Every node of which an address is known, also those that joined after this node's map.
