@@ -65,6 +65,21 @@ fn replies_before_a_command_that_waits_do_not_wait_with_it() {
 }
 
 #[test]
+fn a_write_to_the_destination_of_a_move_does_not_let_it_go_first() {
+    let cluster = Cluster::start(1);
+    let first = waiter(&cluster, 0, "BLPOP {q}jobs 0");
+    wait_blocked(&cluster, 1);
+    let second = waiter(&cluster, 0, "BRPOPLPUSH {q}jobs {q}active 0");
+    wait_blocked(&cluster, 2);
+    let mut client = cluster.client(0);
+    for line in ["MULTI", "LPUSH {q}active old", "LPUSH {q}jobs one", "EXEC", "LPUSH {q}jobs two"] {
+        client.call(line).expect(line);
+    }
+    let [first, second] = [first, second].map(|waiter| waiter.join().expect("a thread").expect("a reply"));
+    assert_eq!([item(&first), second.text()], ["one", "two"]);
+}
+
+#[test]
 fn whoever_waits_is_served_in_order_through_every_node() {
     let cluster = Cluster::start(3);
     for round in 0..6 {

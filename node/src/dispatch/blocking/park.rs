@@ -62,12 +62,17 @@ fn wanted(id: CommandId, args: &Args<'_>) -> Option<Wanted> {
     }
 }
 
-/// Where the keys of a command that waits stand.
+/// Where the keys stand that a command waits for: not the destination of a move.
 fn keys_of(spec: &CommandSpec, args: &Args<'_>) -> Option<impl Iterator<Item = usize> + use<>> {
     let is_watcher = spec.id == CommandId::KorumReady;
     let watched = is_watcher.then_some(READY_KEYS..args.len()).into_iter().flatten();
     let keys = if is_watcher { None } else { Some(key_positions(spec, args).ok()?) };
-    Some(watched.chain(keys.into_iter().flatten()))
+    let most = if is_move(spec) { 1 } else { usize::MAX };
+    Some(watched.chain(keys.into_iter().flatten().take(most)))
+}
+
+fn is_move(spec: &CommandSpec) -> bool {
+    matches!(spec.id, CommandId::BlMove | CommandId::BrPopLPush)
 }
 
 /// How many commands wait on a node.
@@ -230,9 +235,8 @@ impl Parking {
             return;
         };
         // What it took, it took from its first key, or did as the last thing.
-        let is_from_first = matches!(spec.id, CommandId::BlMove | CommandId::BrPopLPush);
         let mut places = keys.map(|at| keyspace.place(names.at(args, at)));
-        if let Some(place) = places.find(|place| is_from_first || place.position == last) {
+        if let Some(place) = places.find(|place| is_move(spec) || place.position == last) {
             note(keyspace, effects, place, token);
         }
     }
