@@ -80,6 +80,20 @@ fn a_write_to_the_destination_of_a_move_does_not_let_it_go_first() {
 }
 
 #[test]
+fn a_wait_that_has_come_to_its_own_node_by_a_failover_ends_with_nothing() {
+    let _alone = alone();
+    let mut cluster = Cluster::start(2);
+    let mut client = cluster.client(0);
+    let id = client.call("CLIENT ID").expect("CLIENT ID").text();
+    client.send(format!("BLPOP {} 0\r\n", cluster.key_of("q", 1)).as_bytes()).expect("sent");
+    wait_blocked(&cluster, 1);
+    cluster.kill(1);
+    wait_blocked(&cluster, 1);
+    cluster.client(0).call(&format!("CLIENT UNBLOCK {id}")).expect("CLIENT UNBLOCK");
+    assert_eq!(client.reply().expect("a reply").error(), None);
+}
+
+#[test]
 fn whoever_waits_is_served_in_order_through_every_node() {
     let cluster = Cluster::start(3);
     for round in 0..6 {

@@ -220,7 +220,7 @@ impl Batch {
             }
         }
         let parking = self.parking.take();
-        if park::was_served(parking.as_ref(), primary, &partition.keyspace) {
+        if park::was_served(parking.as_ref(), &partition.keyspace) {
             self.parked = Some(Outcome::ServedBefore);
             return true;
         }

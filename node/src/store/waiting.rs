@@ -140,11 +140,6 @@ impl<T> Waiting<T> {
         (*found == key).then_some((wanted, *ticket))
     }
 
-    /// The first of whom this is true.
-    pub fn find(&self, mut is_it: impl FnMut(&T) -> bool) -> Option<Ticket> {
-        self.0.as_ref()?.places.iter().find(|(_, place)| is_it(&place.who)).map(|(ticket, _)| *ticket)
-    }
-
     /// Sends away those who wait for a group at a key that `is_gone`: at this one, or at any.
     pub fn dismiss_groups(&mut self, key: Option<HashPosition>, is_gone: impl Fn(HashPosition) -> bool) {
         let Some(all) = self.0.as_ref().filter(|_| key.is_none_or(&is_gone)) else { return };

@@ -343,6 +343,8 @@ impl Blocking<'_> {
     /// Waits at a partition of this node.
     async fn here(&mut self, parked: Parked) -> Step {
         self.client.set_flag(Flag::Blocked, true);
+        // One that was served before is not parked.
+        self.is_resumed = false;
         let Parked { partition, era, ticket, fixed, mut receiver } = parked;
         if let Some(fixed) = fixed {
             self.request = fixed;

@@ -248,15 +248,11 @@ fn note(keyspace: &mut Keyspace, effects: &mut Effects, place: Place<'_>, token:
     effects.push(Some(place.position), &Effect::Served { key: place.key, token });
 }
 
-/// Before a command is run: was it served on a connection that broke? If it still waits, for that connection, it is
-/// taken away.
+/// Before a command is run: was it served on a connection that broke? If it still waits for that connection, it takes
+/// nothing there: that tenure is over.
 #[must_use]
-pub fn was_served(parking: Option<&Parking>, primary: &mut Primary, keyspace: &Keyspace) -> bool {
-    let Some((token, true)) = parking.and_then(|parking| parking.token) else { return false };
-    if let Some(ticket) = primary.waiting.find(|waiter: &Waiter| waiter.token == Some(token)) {
-        primary.waiting.remove(ticket);
-    }
-    keyspace.served.has(token)
+pub fn was_served(parking: Option<&Parking>, keyspace: &Keyspace) -> bool {
+    matches!(parking.and_then(|parking| parking.token), Some((token, true)) if keyspace.served.has(token))
 }
 
 /// A command that waited and has been run, still under the lock.

@@ -4,6 +4,7 @@
 //! Not here: running one frame (`requests`), the frames' form and the sending end (`forward`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use korum_protocol::id::NodeId;
@@ -34,6 +35,8 @@ use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet, OUT_OF_MEMORY, Passing, Sc
 const WAITING_MAX: usize = 4096;
 /// Batches that a connection keeps for its next frames: about as many as wait for one round trip.
 const SPARE_MAX: usize = 8;
+/// About what it takes to let a command wait, or to end that: thousands come at once behind a failover.
+const PARKING_EFFORT: Duration = Duration::from_micros(10);
 /// Only those of frames up to so many bytes, and with no more room for replies.
 const SPARE_BYTES: usize = 8 << 10;
 /// Bytes of large replies that wait for a connection before it takes more: most are shared with the store.
@@ -89,10 +92,12 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                 }
                 WAITING => {
                     parkings.begin(frame.body)?;
+                    effort.add(PARKING_EFFORT);
                     continue;
                 }
                 CANCEL => {
                     parkings.cancel(frame.body)?;
+                    effort.add(PARKING_EFFORT);
                     continue;
                 }
                 TOLD => {
