@@ -133,7 +133,7 @@ impl Pending {
                 return answers.unwrap_or(Err(ForwardError::Unknown));
             }
             if channel.pieces.load(Ordering::Relaxed) == seen || clock.now() >= latest {
-                channel.cancel(id);
+                channel.cancel(id, false);
                 channel.doubted.notify_one();
                 return Err(ForwardError::Unknown);
             }

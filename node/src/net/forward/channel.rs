@@ -194,9 +194,10 @@ impl Channel {
         Some((id, receiver))
     }
 
-    /// Tells the peer that nobody waits for a batch or a command any more.
-    pub(super) fn cancel(&self, id: u64) {
-        let frame = Unsent::new(id, CANCEL, &[], Rope::new());
+    /// Tells the peer that nobody waits for a batch, or for a command that `is_blocking`, any more. Earlier releases neither
+    /// write nor read which it is.
+    pub(super) fn cancel(&self, id: u64, is_blocking: bool) {
+        let frame = Unsent::new(id, CANCEL, &[&[is_blocking.into()]], Rope::new());
         let mut state = self.state();
         if !state.is_closed {
             state.push(frame);

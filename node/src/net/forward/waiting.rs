@@ -69,7 +69,7 @@ impl WaitingCall {
     /// Asks for an end of the waiting: the answer comes at once, whatever it is.
     pub fn cancel(&mut self) {
         if let Some((channel, id)) = self.sent.take() {
-            channel.cancel(id);
+            channel.cancel(id, true);
         }
     }
 }
@@ -175,7 +175,10 @@ impl Parkings {
             Some(Place::Line { .. }) => {}
             Some(Place::Queue(partition, era, ticket)) => unpark(&self.desk.node, partition, era, ticket),
             None => {
-                self.given_up.fetch_max(id, Ordering::SeqCst);
+                let is_blocking = body.first() == Some(&1);
+                if !is_blocking {
+                    self.given_up.fetch_max(id, Ordering::SeqCst);
+                }
                 // Or it has just been answered, and this one falls out some time.
                 let mut early = lock(&self.early);
                 early.truncate(EARLY_MAX - 1);
