@@ -94,6 +94,25 @@ fn a_wait_that_has_come_to_its_own_node_by_a_failover_ends_with_nothing() {
 }
 
 #[test]
+fn readers_that_wait_for_the_same_entry_share_it() {
+    const READERS: u64 = 200;
+    let cluster = Cluster::start(1);
+    let mut readers: Vec<_> = (0..READERS).map(|_| cluster.client(0)).collect();
+    for length in [100, 20_000, 500_000] {
+        readers.iter_mut().for_each(|reader| reader.send(b"XREAD BLOCK 0 STREAMS s $\r\n").expect("sent"));
+        wait_blocked(&cluster, READERS);
+        let before = cluster.figure("used_memory_rss_peak");
+        cluster.client(0).call(&format!("XADD s * f {}", "v".repeat(length))).expect("XADD");
+        let entries = cluster.client(0).call("XREVRANGE s + - COUNT 1").expect("XREVRANGE");
+        for reader in &mut readers {
+            assert!(reader.reply().expect("XREAD").items()[0].items()[1] == entries);
+        }
+        let grown = cluster.figure("used_memory_rss_peak").saturating_sub(before);
+        assert!(grown < 40 << 20, "{grown} bytes for entries of {length}");
+    }
+}
+
+#[test]
 fn whoever_waits_is_served_in_order_through_every_node() {
     let cluster = Cluster::start(3);
     for round in 0..6 {

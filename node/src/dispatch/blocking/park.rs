@@ -14,7 +14,7 @@ use korum_protocol::id::{Incarnation, Position};
 use korum_protocol::map::PartitionId;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter};
-use korum_protocol::rope::Rope;
+use korum_protocol::rope::{Rope, SHARED_BYTES_MIN};
 use tokio::sync::oneshot;
 
 use super::super::caller::Caller;
@@ -321,7 +321,7 @@ fn run_queue(
     places: &mut Vec<HashPosition>,
     done: &mut Vec<Run>,
 ) {
-    let mut at = Ticket::default();
+    let (mut at, first) = (Ticket::default(), done.len());
     while let Some(ticket) = primary.waiting.next(position, wanted, at) {
         at = ticket;
         let Some(waiter) = primary.waiting.get(ticket) else { continue };
@@ -331,7 +331,13 @@ fn run_queue(
         }
         ground.effects.end_series();
         let before = ground.effects.count();
-        match waiter.run(position, wanted, ground) {
+        let found = match done[first..].last() {
+            Some(last) if *wanted == Wanted::Entry && last.waiter.asks_as(waiter) => {
+                Found::Something(last.reply.clone(), false)
+            }
+            _ => waiter.run(position, wanted, ground),
+        };
+        match found {
             Found::NoValue => return,
             Found::Nothing => {}
             Found::Something(reply, is_write) => {
@@ -356,6 +362,11 @@ enum Found {
 }
 
 impl Waiter {
+    /// Readers that do share one reply: thousands may wait for the same long entry.
+    fn asks_as(&self, other: &Self) -> bool {
+        self.caller == other.caller && self.request == other.request
+    }
+
     fn run(&self, position: HashPosition, wanted: &Wanted, ground: &mut Ground<'_>) -> Found {
         let mut parser = RequestParser::unlimited();
         let args = parser.whole(&self.request).expect("a request that was parsed before it was parked");
@@ -397,7 +408,7 @@ impl Waiter {
         if let Some(token) = self.token.filter(|_| is_write) {
             note(ground.keyspace, ground.effects, Place { key, position }, token);
         }
-        Found::Something(reply, is_write)
+        Found::Something(reply.into_held_from(SHARED_BYTES_MIN).with_head(), is_write)
     }
 }
 
