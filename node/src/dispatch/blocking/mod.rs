@@ -227,7 +227,9 @@ pub async fn run(
         written: Vec::new(),
     };
     let _ = asker.client.take_unblock();
-    asker.client.set_blocked_bytes(call.request.len() + call.slots.len() * KEY_BYTES);
+    asker.client.set_blocked_bytes(
+        call.request.len() + call.slots.len() * KEY_BYTES + several.as_ref().map_or(0, Several::memory),
+    );
     let reply = match &several {
         Some(several) => Box::pin(call.run_several(several, may_wait(spec, args))).await,
         None => call.run().await,

@@ -51,6 +51,8 @@ pub(super) const TOO_MANY_SLOTS: &str = "ERR a command cannot wait for keys of m
 /// The most words before keys and ids or behind them, and their bytes, with which a command is taken apart: each slot gets a copy of them.
 const OPTIONS_MAX: usize = 16;
 const OPTION_BYTES_MAX: usize = 256;
+/// What a slot takes that is waited for, bytes.
+const PART_BYTES: usize = 2 << 10;
 
 /// A command whose keys are in several slots, as commands on one slot each.
 #[derive(Clone)]
@@ -80,6 +82,11 @@ impl Several {
     /// It has more slots than one command may wait for.
     pub(super) fn is_too_wide(&self) -> bool {
         self.parts.len() > SLOTS_MAX
+    }
+
+    /// What it takes to wait for all its slots, about, bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.parts.len() * PART_BYTES
     }
 
     /// `None` for a command whose keys are in one slot, and for one that cannot be taken apart.
@@ -377,7 +384,8 @@ async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut B
             Answer::NotExecuted | Answer::Unknown => None,
         };
     }
-    let mut batch = match attempt(node, &view, request, caller, None).await {
+    // What is over in a moment is boxed: each slot of each client would keep the room.
+    let mut batch = match Box::pin(attempt(node, &view, request, caller, None)).await {
         Attempt::Executed(batch) if batch.has_pending() => return None,
         Attempt::Executed(batch) => batch,
         Attempt::ServedBefore => return None,
@@ -393,7 +401,7 @@ async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut B
             batch
         }
     };
-    match settle(node, &mut batch, request, node.request_deadline()).await {
+    match Box::pin(settle(node, &mut batch, request, node.request_deadline())).await {
         Step::Reply(reply) => Some(reply),
         Step::NotExecuted | Step::Over(_) => None,
     }

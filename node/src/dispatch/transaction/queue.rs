@@ -187,7 +187,7 @@ impl Transaction {
         }
         // What will never run is not kept.
         let bulks = if queue.has_failed { 0..0 } else { queue.bulks.push(args, source) };
-        queue.bytes += if queue.has_failed { 0 } else { bytes };
+        queue.bytes += if queue.has_failed { size_of::<Queued>() } else { bytes };
         queue.may_add |= spec.flags.contains(Flags::DENYOOM) || is_script(spec);
         queue.commands.push(Queued { spec, arguments: args.len(), bulks, slot, is_split });
         Ok(())

@@ -38,7 +38,7 @@ impl Crowd {
         lock(&self.0)
     }
 
-    /// A client begins, where there are so many [`places`].
+    /// A client begins, where there are so many [`places`]. It is taken to hold all that it may, so that no key goes for that.
     pub fn join(&self, client: &Arc<Client>, places: usize) -> Member<'_> {
         let mut clients = self.clients();
         if clients.len() >= places
@@ -46,6 +46,7 @@ impl Crowd {
         {
             oldest.kill();
         }
+        client.set_buffers(HANDSHAKE_BYTES as usize, 0);
         clients.insert(client.id, Arc::clone(client));
         Member { crowd: self, id: client.id }
     }
@@ -53,7 +54,9 @@ impl Crowd {
 
 impl Drop for Member<'_> {
     fn drop(&mut self) {
-        self.crowd.clients().remove(&self.id);
+        if let Some(client) = self.crowd.clients().remove(&self.id) {
+            client.set_buffers(0, 0);
+        }
     }
 }
 
@@ -90,6 +93,7 @@ mod tests {
         assert!(places[0].client.is_killed() && killed(&places) == 1);
         // Whoever is done makes room.
         members.truncate(5);
+        assert_eq!([4, 5].map(|at| places[at].client.memory()), [HANDSHAKE_BYTES, 0]);
         let _later = crowd.join(&places[PLACES + 1].client, PLACES);
         assert_eq!(killed(&places), 1);
         drop(members);
