@@ -208,7 +208,7 @@ impl Connection {
                     due = Due::Answer(taken);
                 }
                 Due::Answer(taken) => {
-                    due = self.answer(taken).await?;
+                    due = self.answer(taken, &mut effort).await?;
                     effort.rest().await;
                 }
                 Due::Write => {
@@ -220,7 +220,11 @@ impl Connection {
     }
 
     /// Answers a batch, and runs what has ended it.
-    async fn answer(&mut self, Taken { consumed, after, .. }: Taken) -> io::Result<Due> {
+    async fn answer(
+        &mut self,
+        Taken { consumed, after, done_at, .. }: Taken,
+        effort: &mut Effort,
+    ) -> io::Result<Due> {
         if !self.batch.is_empty() {
             self.answer_in_parts().await?;
         }
@@ -250,7 +254,9 @@ impl Connection {
         }
         if used > consumed {
             // It may have waited for long: its silence begins with the answer.
-            self.place.client.heard(self.node.clock().now());
+            let now = self.node.clock().now();
+            self.place.client.heard(now);
+            effort.add(now.since(done_at));
         }
         self.session.closing |= matches!(after, After::Close);
         let is_through = matches!(after, After::Continue) && (used == 0 || self.input.is_empty());
