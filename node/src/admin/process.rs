@@ -3,11 +3,17 @@
 //! For: memory and processor time in `INFO`.
 //! Not here: what a node counts itself (`stats`).
 
-use std::fs;
+use std::fs::File;
+use std::io::Read;
 use std::sync::LazyLock;
 
 /// Release of the kernel.
 pub static KERNEL: LazyLock<String> = LazyLock::new(|| read("/proc/sys/kernel/osrelease").trim().to_owned());
+
+static SYSTEM_BYTES: LazyLock<u64> = LazyLock::new(|| kilobytes(&read("/proc/meminfo"), "MemTotal:"));
+
+/// So much of a file is read, with one call: `status` has 1.5 KB, and the groups of its user.
+const TEXT_BYTES: usize = 16 << 10;
 
 /// Figures of one moment; zero where the system does not tell.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -32,7 +38,7 @@ pub fn figures() -> ProcessFigures {
     ProcessFigures {
         resident_bytes: kilobytes(&status, "VmRSS:"),
         resident_peak_bytes: kilobytes(&status, "VmHWM:"),
-        system_bytes: kilobytes(&read("/proc/meminfo"), "MemTotal:"),
+        system_bytes: *SYSTEM_BYTES,
         user_seconds,
         system_seconds,
     }
@@ -51,7 +57,9 @@ pub fn resident_bytes() -> u64 {
 }
 
 fn read(path: &str) -> String {
-    fs::read_to_string(path).unwrap_or_default()
+    let mut text = [0; TEXT_BYTES];
+    let length = File::open(path).and_then(|mut file| file.read(&mut text)).unwrap_or(0);
+    String::from_utf8_lossy(&text[..length]).into_owned()
 }
 
 /// The number behind a name, in bytes; the kernel writes `kB` and means 1024.

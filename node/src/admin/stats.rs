@@ -141,6 +141,8 @@ impl ThreadStats {
             *count += 1;
         } else if errors.len() < ERROR_PREFIXES_MAX {
             errors.insert(prefix.to_owned(), 1);
+        } else {
+            *errors.entry("ERR".to_owned()).or_default() += 1;
         }
     }
 }
