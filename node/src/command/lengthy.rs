@@ -314,6 +314,7 @@ impl Prospect<'_> {
                 args.bytes()
                     + self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(self.spec.id, args, len))
             }
+            Cost::Pattern if args.get(3) == Some(b"LARGE") => self.keyspace.table_bytes(),
             Cost::Pattern => {
                 let tried =
                     args.iter().filter_map(|word| Some(word.len() - memchr::memchr(b'*', word)?)).max();

@@ -182,7 +182,7 @@ impl Fan<'_> {
 
     /// Keys of the caller's database in a partition, by what this node holds.
     fn keys_per_partition(&self) -> f64 {
-        self.node.store().keys_per_partition(self.caller.database)
+        self.node.store().keys_per_partition(Some(self.caller.database))
     }
 
     fn sum(&mut self) {

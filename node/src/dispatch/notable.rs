@@ -79,7 +79,7 @@ pub(super) async fn hot_keys(node: &Arc<Node>, args: &Args<'_>, caller: Caller, 
 pub(super) async fn big_keys(node: &Arc<Node>, args: &Args<'_>, caller: Caller, reply: &mut ReplyWriter<'_>) {
     let Some(count) = wanted(args) else { return reply.error(WRONG_COUNT) };
     let partitions = everywhere::partitions(node, &node.view(), caller);
-    let at_once = KEYS_AT_ONCE / node.store().keys_per_partition(caller.database).max(1.0);
+    let at_once = KEYS_AT_ONCE / node.store().keys_per_partition(None).max(1.0);
     let mut all = Vec::new();
     for some in partitions.chunks((at_once as usize).clamp(1, PARTITIONS_AT_ONCE)) {
         let open = |batch: &mut Batch| everywhere::ask_large(batch, node, &node.view(), caller, some, count);

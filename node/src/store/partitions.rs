@@ -240,9 +240,9 @@ impl Store {
         });
     }
 
-    /// Keys of a database per partition, by a few of those that this node holds.
+    /// Keys of a database, or of all, per partition, by a few of those that this node holds.
     #[must_use]
-    pub fn keys_per_partition(&self, database: u8) -> f64 {
+    pub fn keys_per_partition(&self, database: Option<u8>) -> f64 {
         const SAMPLES: usize = 32;
         let step = (self.len() / 256).max(1);
         let (mut keys, mut count) = (0, 0);
@@ -250,7 +250,8 @@ impl Store {
             let Some(partition) = self.lock_unless_occupied(id as PartitionId) else { continue };
             if matches!(partition.role, Role::Primary(_) | Role::Replica { .. }) {
                 let keyspace = &partition.keyspace;
-                keys += keyspace.count(keyspace.databases.room(database)).keys;
+                keys +=
+                    database.map_or(keyspace.len(), |it| keyspace.count(keyspace.databases.room(it)).keys);
                 count += 1;
             }
             if count == SAMPLES {
