@@ -139,7 +139,7 @@ impl ThreadStats {
         let mut errors = lock(&self.errors);
         if let Some(count) = errors.get_mut(prefix) {
             *count += 1;
-        } else if errors.len() < ERROR_PREFIXES_MAX {
+        } else if errors.len() + usize::from(!errors.contains_key("ERR")) < ERROR_PREFIXES_MAX {
             errors.insert(prefix.to_owned(), 1);
         } else {
             *errors.entry("ERR".to_owned()).or_default() += 1;

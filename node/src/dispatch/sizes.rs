@@ -39,9 +39,6 @@ type Sizes = BTreeMap<u8, Size>;
 /// Of the whole cluster on the client port, of partitions with their primary here on the cluster port. Empty if that cannot
 /// be known now.
 pub(super) async fn collect(node: &Arc<Node>, caller: Caller) -> Sizes {
-    if !node.is_leased() {
-        return Sizes::new();
-    }
     let view = node.view();
     let (mut sizes, mut left) = count_here(node, &view, caller);
     if caller.port == Port::Client {
@@ -53,6 +50,9 @@ pub(super) async fn collect(node: &Arc<Node>, caller: Caller) -> Sizes {
         }
     }
     if !left.is_empty() {
+        if !node.is_leased() {
+            return Sizes::new();
+        }
         let view = node.view();
         let reply = ask(node, caller, |batch| everywhere::ask_sizes(batch, node, &view, caller, &left)).await;
         if assemble::array(&reply.flat()).is_none() {

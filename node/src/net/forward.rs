@@ -13,7 +13,7 @@
 //! told     requests, as RESP                 (that nobody answers)
 //! waiting  id u64 | caller 18 | client u64 | number u64 | resumed u8 | one request, as RESP
 //!                                          (of a command that waits; its reply comes when there is one)
-//! cancel   id u64                          (of a command that waits: it shall not; its reply comes, or a null;
+//! cancel   id u64, is blocking u8          (of a command that waits: it shall not; its reply comes, or a null;
 //!                                           of a batch that is given up: it shall not begin any more)
 //! goodbye  (nothing)                        (the last frame of a node that leaves: what it has not answered by
 //!                                           now it has not executed, and it can be sent elsewhere)
