@@ -12,6 +12,28 @@ use korum_tests::harness::{alone, wait};
 use crate::size;
 
 #[test]
+fn a_delete_of_several_slots_is_not_repeated_by_a_node_that_wakes() {
+    let _alone = alone();
+    let cluster = Cluster::start_networked(2, &[]);
+    let [there, absent] = [0, 1].map(|node| cluster.key_of("k", node));
+    let [mut other, mut sleeper] = [0, 1].map(|node| cluster.client(node));
+    let mut call = |line: String| other.call(&line).expect("a reply");
+    assert!(call(format!("SET {there} old")).is_ok());
+    cluster.network().hold_back(b":1\r\n");
+    sleeper.send(&encode(&[b"DEL", there.as_bytes(), absent.as_bytes()])).expect("sent");
+    wait::so("it is deleted", || call(format!("SET {there} new NX")).is_ok());
+    cluster.pause(1);
+    cluster.network().heal();
+    wait::so("the sleeper is replaced", || {
+        call(format!("SET {there} new")).is_ok() && call(format!("EXISTS {absent}")).integer() == Some(0)
+    });
+    cluster.resume(1);
+    sleeper.patience(PATIENCE).expect("a timeout");
+    sleeper.reply().expect("any reply");
+    assert_eq!(call(format!("GET {there}")).text(), "new");
+}
+
+#[test]
 fn a_paused_primary_is_replaced_and_serves_nothing_old_when_it_wakes() {
     let _alone = alone();
     let cluster = Cluster::start(3);

@@ -3,11 +3,13 @@
 //! For: waiting until it is on every holder, and until the lease under which it was executed is known to hold.
 //! Not here: what waits (`replication::waits`), what runs elsewhere (`remote`).
 
+use korum_protocol::command::Flags;
 use tokio::time::timeout;
 
 use super::batch::Batch;
 use super::finish::LOOK_AGAIN;
-use super::parts::{Failure, Operation};
+use super::forwarded::is_unit;
+use super::parts::{Failure, Operation, Task, TaskRequest};
 use crate::env::Tick;
 use crate::env::mistake::{Mistake, makes};
 use crate::env::witness::{self, Answered};
@@ -146,9 +148,20 @@ impl Batch {
     }
 
     fn fail_operation(&mut self, at: usize) {
-        let operation = &self.operations[at];
-        let failure = if operation.is_write { Failure::Unknown } else { Failure::Again };
-        self.commands[operation.command].fail(failure);
+        let Operation { command, is_write, .. } = self.operations[at];
+        let is_judged = self.commands[command].failure == Some(Failure::Again);
+        let may_repeat = !is_write && (is_judged || !self.writes_in_any_part(command));
+        self.commands[command].fail(if may_repeat { Failure::Again } else { Failure::Unknown });
+    }
+
+    /// A command is repeated as a whole: a `DEL` that found nothing here may delete elsewhere, or have.
+    fn writes_in_any_part(&self, command: usize) -> bool {
+        let is_part = |task: &Task| !matches!(task.request, TaskRequest::Whole) && !is_unit(task.spec.id);
+        self.operations.iter().any(|it| it.command == command && it.is_write)
+            || self
+                .tasks
+                .iter()
+                .any(|it| it.command == command && is_part(it) && it.spec.flags.contains(Flags::WRITE))
     }
 
     /// Tells a simulation what is answered.
