@@ -3,6 +3,8 @@
 //! For: [`ReadFrom`], and the choice of a node for each request.
 //! Not here: grouping by node (`target`), connections (`links`).
 
+use std::collections::HashMap;
+
 use crate::links::{Core, Snapshot};
 use crate::request::Request;
 use crate::target::{Door, Route, Way};
@@ -26,6 +28,27 @@ pub enum ReadFrom {
 }
 
 impl Snapshot {
+    /// The ways of the requests at these `positions`. Those of a slot get the same, so that they stay in order: its primary
+    /// may change at any moment, and a copy takes no writes.
+    pub(crate) fn ways(
+        &self,
+        requests: &[Request],
+        positions: impl Iterator<Item = usize> + Clone,
+        core: &Core,
+        attempt: u32,
+    ) -> impl Iterator<Item = (usize, Option<Way>)> {
+        let mut of_slots = HashMap::new();
+        let mut way = move |request: &Request| match request.route {
+            Route::Slot(slot) => *of_slots.entry(slot).or_insert_with(|| self.way(request, core, attempt)),
+            Route::AnyNode => self.way(request, core, attempt),
+        };
+        let open = positions.clone().map(|position| &requests[position]);
+        if open.clone().any(|request| request.reads != ReadFrom::Primary) {
+            open.filter(|request| request.reads == ReadFrom::Primary).for_each(|request| _ = way(request));
+        }
+        positions.map(move |position| (position, way(&requests[position])))
+    }
+
     /// The node for a request and the connection to it; `None` if nobody serves it at present. A read that failed at
     /// a copy goes to the primary.
     pub(crate) fn way(&self, request: &Request, core: &Core, attempt: u32) -> Option<Way> {
@@ -86,6 +109,20 @@ mod tests {
             assert_eq!(chosen(&core, reads, 1).len(), 3, "{reads:?}");
             assert_eq!(chosen(&core, reads, 2), primary);
         }
+    }
+
+    #[tokio::test]
+    async fn reads_of_a_slot_that_their_batch_writes_go_to_its_primary() {
+        let core = core(4, 3);
+        let requests = [["GET", "k"], ["DEL", "k"], ["GET", "other"]].map(|words| {
+            let mut order = Order::new(Args::new().with(words)).unwrap();
+            order.read_from(ReadFrom::AnyHolder);
+            let Order::One(request) = order else { panic!("no request") };
+            request
+        });
+        let doors: Vec<_> =
+            core.snapshot().ways(&requests, 0..3, &core, 1).map(|(_, way)| way.unwrap().1).collect();
+        assert_eq!(doors, [Door::Direct, Door::Direct, Door::Copy]);
     }
 
     #[tokio::test]

@@ -112,8 +112,8 @@ impl Core {
             attempts.count += 1;
             let snapshot = self.snapshot();
             let turn = self.turn();
-            let way = |position: usize| snapshot.way(&requests[position], self, attempts.count);
-            let targets = target::group(batch.open().map(|(position, _)| (position, way(position))));
+            let open = batch.open().map(|(position, _)| position);
+            let targets = target::group(snapshot.ways(&requests, open, self, attempts.count));
             let mut outcomes = Vec::with_capacity(batch.open().count());
             outcomes.extend(targets.unserved.iter().map(|&position| (position, failed(not_served()))));
             let exchanges =

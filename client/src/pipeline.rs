@@ -47,7 +47,7 @@ impl<R, E> Batch<R, E> {
     }
 
     /// Commands to send next, in order.
-    pub(crate) fn open(&self) -> impl Iterator<Item = (usize, Route)> + '_ {
+    pub(crate) fn open(&self) -> impl Iterator<Item = (usize, Route)> + Clone {
         self.open.iter().map(|&position| (position, self.entries[position].route))
     }
 
