@@ -17,6 +17,7 @@ use korum_protocol::peer::wire::{decode, encode};
 use tokio::time::{sleep, timeout};
 
 use super::ask::exchange;
+use super::coordinator::has_only_copies;
 use super::liveness::Why;
 use super::shared::{Shared, peer_address};
 use super::{canvass, meet, reach, reform};
@@ -149,7 +150,9 @@ fn heartbeat(shared: &Shared, beat: &Heartbeat) -> HeartbeatReply {
     if beat.incarnation < known || matches!(record.liveness, Liveness::Down { .. }) {
         return HeartbeatReply::MarkedDown { known };
     }
-    if reach::is_shunned(shared, beat.node) {
+    let is_stuck = leading.watch.is_stuck(beat.node, beat.incarnation, beat.epoch, view.map.epoch, now);
+    // Unheard, it is marked down. What nobody else has is better out of reach than lost.
+    if (is_stuck || reach::is_shunned(shared, beat.node)) && !has_only_copies(&view, beat.node) {
         return HeartbeatReply::NotConfirmed;
     }
     leading.watch.heard(beat.node, beat.incarnation, beat.epoch, now);

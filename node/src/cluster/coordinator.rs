@@ -165,7 +165,7 @@ fn lead(shared: &Arc<Shared>) {
 }
 
 /// Does the node hold what no other living one does?
-fn has_only_copies(view: &View, node: NodeId) -> bool {
+pub(super) fn has_only_copies(view: &View, node: NodeId) -> bool {
     let is_away = |other: &NodeId| *other == node || !view.map.is_up(*other);
     view.table.rows.iter().any(|row| row.holders.contains(&node) && row.holders.iter().all(is_away))
 }

@@ -36,6 +36,9 @@ const RETURNS: Duration = Duration::from_secs(1);
 /// silent node is waited for.
 const HEIRS: Duration = Duration::from_secs(6);
 
+/// A map that is behind for so long and does not move is stuck: longer than a snapshot takes, or a slow disk.
+const STUCK: Duration = Duration::from_secs(5);
+
 /// What the leader should propose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decision {
@@ -120,6 +123,8 @@ struct Seen {
     heard: Option<Tick>,
     /// The newest map that it said it uses.
     epoch: Epoch,
+    /// Since when that is behind the leader's, and the same.
+    behind_since: Option<Tick>,
     /// When the leader began the first dial that proved the process gone: each heartbeat of another node may cause one more.
     gone: Option<Tick>,
     left: Option<Why>,
@@ -180,6 +185,22 @@ impl Watch {
             seen.epoch = seen.epoch.max(epoch);
             seen.gone = None;
         }
+    }
+
+    /// To be asked before a heartbeat is [heard](Self::heard) whose map is of `epoch`, beside the `newest`: does that stand
+    /// still? So it is where a disk hangs, and nobody would serve what the node is given.
+    pub fn is_stuck(
+        &mut self,
+        node: NodeId,
+        incarnation: Incarnation,
+        epoch: Epoch,
+        newest: Epoch,
+        now: Tick,
+    ) -> bool {
+        let observing_since = self.observing_since;
+        let seen = self.entry(node, incarnation);
+        seen.behind_since = seen.behind_since.or(Some(now)).filter(|_| epoch < newest && epoch <= seen.epoch);
+        seen.behind_since.is_some_and(|since| now.since(since.max(observing_since)) >= STUCK)
     }
 
     /// Has a heartbeat of this run arrived since this node leads, with a map at least as new as `epoch`?
@@ -381,6 +402,7 @@ impl Watch {
             up_since: None,
             heard: None,
             epoch: Epoch(0),
+            behind_since: None,
             gone: None,
             left: None,
             down_since: None,

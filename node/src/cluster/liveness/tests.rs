@@ -161,6 +161,18 @@ fn a_run_that_has_just_been_registered_gets_time_to_heartbeat() {
 }
 
 #[test]
+fn a_map_is_stuck_that_stays_behind_and_does_not_move() {
+    let World { mut watch, mut now, .. } = World::new();
+    let beat = |epoch| {
+        now = now + STUCK;
+        let is_stuck = watch.is_stuck(TWO, RUN, Epoch(epoch), Epoch(9), now);
+        watch.heard(TWO, RUN, Epoch(epoch), now);
+        is_stuck
+    };
+    assert_eq!([1, 2, 2, 2, 3, 9, 9, 9].map(beat), [false, false, false, true, false, false, false, false]);
+}
+
+#[test]
 fn a_node_that_left_is_down_at_once() {
     let mut world = World::new();
     world.beat(2);
