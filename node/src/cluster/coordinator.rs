@@ -96,7 +96,8 @@ fn lead(shared: &Arc<Shared>) {
     // That this runs is this node's own sign of life: a heartbeat to itself may still wait for a leader that is
     // gone, and its silence must not cost what only this node holds.
     leading.watch.heard(shared.me(), shared.local.incarnation(), view.map.epoch, now);
-    if leading.grants.leading().is_some_and(|(_, since)| reach::is_deaf(shared, since)) {
+    let since = leading.grants.leading().map_or(now, |(_, since)| since);
+    if reach::is_deaf(shared, since, shared.timing.lease) {
         leading.watch.listen_anew(now);
     }
     let rereplicate_after = Duration::from_millis(shared.rereplicate_after_ms.load(Relaxed));
@@ -110,8 +111,9 @@ fn lead(shared: &Arc<Shared>) {
                 continue;
             }
             Decision::MarkDown { node, why: Why::Silent, .. }
-                if leading.watch.silent_for(node, now) < ONLY_COPY_PATIENCE
-                    && has_only_copies(&view, node) =>
+                if reach::is_deaf(shared, since, reach::lately(shared))
+                    || leading.watch.silent_for(node, now) < ONLY_COPY_PATIENCE
+                        && has_only_copies(&view, node) =>
             {
                 continue;
             }

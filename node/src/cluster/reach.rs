@@ -18,7 +18,6 @@ use super::ask::exchange;
 use super::shared::Shared;
 use crate::env::Tick;
 use crate::executor::lock;
-use crate::net::peer::PeerIdentity;
 
 /// Lately is within this part of a lease: several heartbeats, and well before anybody is marked down for silence.
 const LATELY_PART: u32 = 2;
@@ -34,17 +33,19 @@ pub(super) struct Asker {
     missed: Option<Tick>,
 }
 
-/// A request of this peer has come.
-pub(super) fn note(shared: &Arc<Shared>, peer: &PeerIdentity) {
-    if !shared.view().is_some_and(|view| view.map.nodes.contains_key(&peer.node)) {
+/// A request of this node has come.
+pub(super) fn note(shared: &Arc<Shared>, node: NodeId) {
+    if !shared.view().is_some_and(|view| view.map.nodes.contains_key(&node)) {
         return;
     }
-    let has_answered = shared.rpc.answered(peer.node).is_some_and(|at| is_lately(shared, at));
+    let now = shared.clock.now();
+    let has_answered = shared.rpc.answered(node).is_some_and(|at| now.since(at) <= lately(shared));
     let mut askers = lock(&shared.askers);
-    let asker = askers.entry(peer.node).or_default();
-    asker.asked = shared.clock.now();
+    let asker = askers.entry(node).or_default();
+    asker.asked = now;
     if !has_answered && !std::mem::replace(&mut asker.is_asked_back, true) {
-        tokio::spawn(ask_back(Arc::clone(shared), peer.node, peer.address.clone()));
+        // It ends by itself within a lease.
+        tokio::spawn(ask_back(Arc::clone(shared), node));
     }
 }
 
@@ -59,36 +60,40 @@ pub(super) fn is_shunned(shared: &Shared, node: NodeId) -> bool {
     missed > shared.rpc.answered(node)
 }
 
-/// Has no quorum reached this node lately, though it has led `since` before that? Then silence tells it nothing.
-pub(super) fn is_deaf(shared: &Shared, since: Tick) -> bool {
-    !is_lately(shared, since) && !shared.consensus.is_quorum(|node| has_asked_lately(shared, node))
+/// Has no quorum reached this node for so long a `time`, while it has led `since` before that?
+pub(super) fn is_deaf(shared: &Shared, since: Tick, time: Duration) -> bool {
+    shared.clock.now().since(since) > time
+        && !shared.consensus.is_quorum(|node| has_asked(shared, node, time))
 }
 
-fn has_asked_lately(shared: &Shared, node: NodeId) -> bool {
-    lock(&shared.askers).get(&node).is_some_and(|asker| is_lately(shared, asker.asked))
+fn has_asked(shared: &Shared, node: NodeId, within: Duration) -> bool {
+    lock(&shared.askers).get(&node).is_some_and(|asker| shared.clock.now().since(asker.asked) <= within)
 }
 
-fn is_lately(shared: &Shared, moment: Tick) -> bool {
-    shared.clock.now().since(moment) <= lately(shared)
-}
-
-fn lately(shared: &Shared) -> Duration {
+/// Within so long a node that is there is heard.
+pub(super) fn lately(shared: &Shared) -> Duration {
     (shared.timing.lease / LATELY_PART).max(shared.timing.heartbeat * 3 / 2)
 }
 
-async fn ask_back(shared: Arc<Shared>, node: NodeId, address: String) {
+async fn ask_back(shared: Arc<Shared>, node: NodeId) {
     let (began, patience) = (shared.clock.now(), shared.timing.lease);
+    let address = || shared.rpc.address_of(node).unwrap_or_default();
+    shared.rpc.revive(node);
     let asking = async {
-        while exchange(&shared, node, &address, ControlRequest::WhoLeads, lately(&shared)).await.is_err() {
+        while exchange(&shared, node, &address(), ControlRequest::WhoLeads, lately(&shared)).await.is_err() {
             sleep(shared.timing.heartbeat).await;
         }
     };
     // One that has ceased to ask meanwhile is only silent.
     let is_missed = timeout(patience, asking).await.is_err()
         && shared.rpc.answered(node) < Some(began)
-        && has_asked_lately(&shared, node);
+        && has_asked(&shared, node, lately(&shared));
     if is_missed && !is_shunned(&shared, node) {
-        tracing::warn!(?node, %address, "a node reaches this one and is not reached itself, so it counts as cut off: open its peer port");
+        tracing::warn!(
+            ?node,
+            address = address(),
+            "a node reaches this one and is not reached itself, so it counts as cut off: open its peer port"
+        );
     }
     if let Some(asker) = lock(&shared.askers).get_mut(&node) {
         asker.is_asked_back = false;

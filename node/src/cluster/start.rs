@@ -350,7 +350,7 @@ fn handlers(shared: &Arc<Shared>) -> PeerHandlers {
     PeerHandlers {
         raft: Arc::new(move |peer, request| {
             let shared = Arc::clone(&raft);
-            reach::note(&shared, &peer);
+            reach::note(&shared, peer.node);
             Box::pin(async move {
                 if reach::is_shunned(&shared, peer.node) {
                     return Consensus::refusal("who asks cannot be reached");
@@ -360,7 +360,7 @@ fn handlers(shared: &Arc<Shared>) -> PeerHandlers {
         }),
         control: Arc::new(move |peer, request| {
             let shared = Arc::clone(&control);
-            reach::note(&shared, &peer);
+            reach::note(&shared, peer.node);
             Box::pin(
                 async move { control::handle(&shared, peer.node, peer.cluster_id.is_some(), request).await },
             )

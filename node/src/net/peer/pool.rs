@@ -237,7 +237,7 @@ impl Pool {
         }
         let slot = slots.entry(key).or_default();
         if slot.address != place.address {
-            *slot = Slot { address: place.address.clone(), ..Slot::default() };
+            *slot = Slot { address: place.address.clone(), answered: slot.answered, ..Slot::default() };
         }
         while let Some(mut connection) = slot.idle.pop() {
             if connection.reader.is_idle() {
