@@ -116,6 +116,11 @@ impl Primary {
         }
     }
 
+    /// As [`Self::admits`], for keys that expire or are evicted: copies for which that has to wait are marked.
+    pub fn admits_removal(&mut self) -> bool {
+        !self.hold_up_unless(|_| true) && self.admits(true) == Admission::Ready
+    }
+
     /// Does the credit of short writes stand no worse than this at all required copies?
     #[must_use]
     pub fn has_credit(&self, worst: Balance) -> bool {

@@ -17,7 +17,6 @@ use crate::env::Tick;
 use crate::executor::{Effort, worker_number};
 use crate::node::Node;
 use crate::replication::effect::Effects;
-use crate::replication::primary::Admission;
 
 /// Distance of two rounds.
 const ROUND: Duration = Duration::from_millis(100);
@@ -80,7 +79,7 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effor
     let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
         return Swept::NOTHING;
     };
-    if !node.is_leased() || primary.admits(true) != Admission::Ready {
+    if !node.is_leased() || !primary.admits_removal() {
         return Swept::NOTHING;
     }
     let began = node.clock().now();

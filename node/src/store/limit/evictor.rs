@@ -12,7 +12,6 @@ use crate::env::random::random;
 use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::effect::Effects;
-use crate::replication::primary::Admission;
 use crate::store::evict::{Hand, Policy, ROUND_SHARE, Visit, Wish};
 use crate::store::partition::{Partition, Role};
 use crate::store::row::AT_ONCE;
@@ -198,11 +197,7 @@ impl Evictor {
         }
         let is_stuck =
             |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && copy.is_behind_brim());
-        if self.copied_by.is_some_and(is_stuck)
-            || !node.is_leased()
-            || primary.admits(true) != Admission::Ready
-        {
-            primary.hold_up_unless(|_| true);
+        if self.copied_by.is_some_and(is_stuck) || !node.is_leased() || !primary.admits_removal() {
             return Err(Skip::NotNow);
         }
         if self.hand.resume() {
