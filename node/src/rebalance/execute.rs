@@ -156,6 +156,7 @@ impl Rebalancer {
         }
         self.begin_copies(&mut found);
         (self.busy, self.held_up) = (found.busy, found.held_up);
+        found.awaited.sort_by_key(|stream| !self.held_up.contains_key(&stream.partition));
         self.streams.replace(found.awaited.into_iter().chain(found.waiting).collect());
         self.drop_lagging(found.lagging);
         let has_proposed = self.cut_over(&view, found.open, found.ready);
@@ -266,9 +267,12 @@ impl Rebalancer {
                     found.ready.push(*task);
                 }
             }
+            let is_late = self
+                .note_held_up(id, copy, now, found)
+                .is_some_and(|time| time >= self.node.config().cluster.replica_timeout);
             if copy.is_required
                 && copy.proposed.is_none()
-                && (stalled.contains(&copy.node) && copy.lags() || self.takes_too_long(id, copy, now, found))
+                && (is_late || stalled.contains(&copy.node) && copy.lags())
             {
                 found.lagging.push(Move {
                     partition: id,
@@ -280,14 +284,19 @@ impl Rebalancer {
         }
     }
 
-    /// Have commands waited for its stream as long as they would for a replica that acknowledges nothing?
-    fn takes_too_long(&self, id: PartitionId, copy: &PeerCopy, now: Tick, found: &mut Found) -> bool {
-        if !(copy.has_held_up && copy.is_catching_up()) {
-            return false;
-        }
-        let since = self.held_up.get(&id).copied().unwrap_or(now);
-        found.held_up.insert(id, since);
-        now.since(since) >= self.node.config().cluster.replica_timeout
+    /// Notes that commands wait for its stream, if they do; for how long they have.
+    fn note_held_up(
+        &self,
+        id: PartitionId,
+        copy: &PeerCopy,
+        now: Tick,
+        found: &mut Found,
+    ) -> Option<Duration> {
+        (copy.is_required && copy.has_held_up && copy.is_catching_up()).then(|| {
+            let since = self.held_up.get(&id).copied().unwrap_or(now);
+            found.held_up.insert(id, since);
+            now.since(since)
+        })
     }
 
     fn tell_of_full(&mut self, full: &BTreeSet<NodeId>, now: Tick) {

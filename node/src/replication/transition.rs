@@ -72,13 +72,22 @@ pub fn transition(
         partition.role = Role::Replica { primary, era: row.era };
         return None;
     }
-    if partition.follows(primary, row.era) {
-        partition.role = Role::Target { primary, era: row.era };
-        return (!row.replica_set.contains(&me)).then(|| discard(partition));
+    if !row.replica_set.contains(&me) {
+        return Some(discard(partition));
     }
-    partition.role = Role::Absent;
-    // What a member of the replica set still has may spare it a stream; others free it.
-    (!row.replica_set.contains(&me)).then(|| discard(partition))
+    // What a member of the replica set still has may spare it a stream; two contents are one too many.
+    let mut garbage = Garbage::default();
+    if partition.follows(primary, row.era) {
+        if matches!(partition.role, Role::Replica { .. }) && partition.keyspace.is_staging() {
+            partition.keyspace.adopt_staged(&mut garbage);
+            partition.history.forget();
+        }
+        partition.role = Role::Target { primary, era: row.era };
+    } else {
+        partition.keyspace.drop_unfinished(&mut garbage);
+        partition.role = Role::Absent;
+    }
+    Some(garbage).filter(|garbage| !garbage.is_empty())
 }
 
 fn discard(partition: &mut Partition) -> Garbage {

@@ -28,7 +28,7 @@ impl Keyspace {
     pub fn adopt_staged(&mut self, garbage: &mut Garbage) {
         if let Some(staged) = self.staged.take() {
             garbage.add_table(replace(&mut self.table, staged.table));
-            (self.counts, self.served) = (staged.counts, staged.served);
+            (self.counts, self.served, self.arriving) = (staged.counts, staged.served, staged.arriving);
         }
     }
 

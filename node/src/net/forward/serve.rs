@@ -35,10 +35,10 @@ use crate::store::limit::{Arrivals, BRIM_LOOK, Inlet, OUT_OF_MEMORY, Passing, Sc
 const WAITING_MAX: usize = 4096;
 /// Batches that a connection keeps for its next frames: about as many as wait for one round trip.
 const SPARE_MAX: usize = 8;
-/// About what it takes to let a command wait, or to end that: thousands come at once behind a failover.
-const PARKING_EFFORT: Duration = Duration::from_micros(10);
 /// Only those of frames up to so many bytes, and with no more room for replies.
 const SPARE_BYTES: usize = 8 << 10;
+/// About what it takes to let a command wait, or to end that: thousands come at once behind a failover.
+const PARKING_EFFORT: Duration = Duration::from_micros(10);
 /// Bytes of large replies that wait for a connection before it takes more: most are shared with the store.
 const LARGE_REPLIES_BYTES_MAX: usize = 1 << 30;
 
