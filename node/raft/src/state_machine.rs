@@ -5,6 +5,7 @@
 
 use std::io::{self, Cursor};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use korum_protocol::id::Epoch;
 use korum_protocol::map::View;
@@ -18,6 +19,9 @@ use super::types::{
     Entry, LogId, Response, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
 use super::writer::Writer;
+
+/// Pause after a snapshot that could not be written.
+const SAVE_AGAIN: Duration = Duration::from_secs(5);
 
 /// The latest snapshot, in memory as on disk.
 type Latest = Arc<Mutex<Option<Stored>>>;
@@ -145,7 +149,11 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let map = self.view.as_ref().map(|view| view.map.clone());
         let content = Content { applied: self.applied, membership: self.membership.clone(), map };
         let stored = Stored::from(content);
-        save(&self.latest, &self.writer, stored.clone()).await?;
+        // An error would end the node, which may have only copies; until this returns, the log keeps everything.
+        while let Err(error) = save(&self.latest, &self.writer, stored.clone()).await {
+            tracing::error!(%error, "cannot write a snapshot: mend the data directory before the log fails too");
+            tokio::time::sleep(SAVE_AGAIN).await;
+        }
         Ok(to_openraft(stored))
     }
 }

@@ -39,7 +39,7 @@ pub enum WholeFile {
     },
 }
 
-/// The directory as long as nothing failed in it. After the first failure nothing more is written, by any thread.
+/// The directory as long as log and vote have not failed. After that nothing more is written, by any thread.
 #[derive(Clone)]
 pub struct Intact {
     /// Where the files are.
@@ -53,12 +53,14 @@ impl Intact {
         Self { directory, failure: Arc::default() }
     }
 
+    /// For work whose failure leaves all files valid.
+    fn usable(&self) -> io::Result<&Directory> {
+        self.failure.get().map_or(Ok(&self.directory), |reason| Err(io::Error::other(reason.clone())))
+    }
+
     /// Does the work, unless something failed before.
     pub fn attempt<T>(&self, work: impl FnOnce(&Directory) -> io::Result<T>) -> io::Result<T> {
-        if let Some(reason) = self.failure.get() {
-            return Err(io::Error::other(reason.clone()));
-        }
-        let result = work(&self.directory);
+        let result = work(self.usable()?);
         if let Err(error) = &result {
             tracing::error!("cannot write to {}: {error}. Raft stops", self.directory.0.display());
             // Whoever was first is who counts.
@@ -86,7 +88,7 @@ impl Keeper {
     fn write(&mut self, file: WholeFile) {
         match file {
             WholeFile::Snapshot { at, bytes, done } => {
-                let result = self.intact.attempt(|directory| {
+                let result = self.intact.usable().and_then(|directory| {
                     if at >= self.snapshot_at {
                         directory.replace(SNAPSHOT, &bytes)?;
                         self.snapshot_at = at;
@@ -97,9 +99,11 @@ impl Keeper {
                 let _ = done.send(result);
             }
             WholeFile::Log { records, made } => {
-                // If it failed, there is nothing to send, and that says so.
-                if let Ok(file) = self.intact.attempt(|directory| directory.new_log(records)) {
-                    let _ = made.send(file);
+                match self.intact.usable().and_then(|directory| directory.new_log(records)) {
+                    Ok(file) => drop(made.send(file)),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot shorten Raft's log: the longer one stays in use")
+                    }
                 }
             }
         }

@@ -8,6 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::three;
 use super::*;
+use crate::files::SNAPSHOT;
 
 /// What was seen: equal epochs must mean equal maps, on every node, for ever.
 #[derive(Default)]
@@ -95,5 +96,26 @@ async fn acknowledged_changes_survive_partitions_and_restarts() {
     }
     for watcher in watchers {
         timeout(SOON, watcher).await.expect("ends with its node").expect("no two maps of one epoch");
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_that_cannot_be_written_stops_nothing_and_is_written_later() {
+    let home = TempDir::new().unwrap();
+    let nodes = three(&Arc::default(), home.path()).await;
+    let obstacles =
+        nodes.each_ref().map(|node| home.path().join(format!("{}/raft/{SNAPSHOT}.new", node.me.0)));
+    obstacles.iter().for_each(|it| std::fs::create_dir(it).unwrap());
+    for node in &nodes {
+        node.raft.trigger().snapshot().await.unwrap();
+    }
+    for number in 0..20 {
+        propose_somewhere(&nodes.each_ref(), setting("a", &number.to_string()), SOON).await;
+    }
+    assert!(nodes.iter().all(|node| node.metrics.borrow().snapshot.is_none()));
+    obstacles.iter().for_each(|it| std::fs::remove_dir(it).unwrap());
+    for node in &nodes {
+        timeout(SOON, node.metrics.clone().wait_for(|it| it.snapshot.is_some())).await.unwrap().unwrap();
+        node.shutdown().await;
     }
 }
