@@ -274,10 +274,11 @@ impl Batch {
         if has_effects {
             primary.replicate(id, &mut partition.history, &mut partition.keyspace, &self.effects);
         }
+        let has_published = self.effects.notices.has_messages();
         // What those who waited have changed is not the caller's doing.
         self.announce(node, &partition.keyspace, caller.spared.filter(|_| waited.is_empty()));
         // A read that only removed what had expired may be done again.
-        let (is_command_write, is_write) = (is_write, is_write && has_effects);
+        let (is_command_write, is_write) = (is_write, is_write && has_effects || has_published);
         if caller.is_strong {
             primary.settlement(&mut self.waits);
         }

@@ -40,9 +40,9 @@ impl Batch {
         input: &[u8],
         deadline: Tick,
     ) -> HashMap<usize, Rope> {
-        let (mut replies, writers) = (HashMap::new(), self.writers());
+        let (mut replies, standing) = (HashMap::new(), self.standing());
         for command in commands {
-            if self.is_followed_by_write(command, &writers) {
+            if self.is_overtaken(command, &standing) {
                 continue;
             }
             let (range, caller) = self.request(command);
@@ -92,30 +92,44 @@ impl Batch {
         }
     }
 
-    /// A later command of the batch wrote to a partition that this one is about: run again, it would see what
-    /// its client sent after it.
-    fn is_followed_by_write(&self, command: usize, writers: &Writers) -> bool {
+    /// A later command of the batch stands, on a partition that this one is about: run again, it would come behind that.
+    fn is_overtaken(&self, command: usize, standing: &Standing) -> bool {
         let executed = self.operations.iter().filter(|it| it.command == command).map(|it| it.partition);
         let tasks = self.tasks.iter().filter(|it| it.command == command).map(|it| it.partition);
-        executed.chain(tasks).any(|partition| writers.follow(command, partition))
+        executed.chain(tasks).any(|partition| standing.follow(command, partition))
     }
 
     /// Which commands may have written so far.
-    pub(super) fn writers(&self) -> Writers {
-        let may_have = |it: &&Task| it.state != TaskState::Pending && it.spec.flags.contains(Flags::WRITE);
-        let here = self.operations.iter().filter(|it| it.is_write).map(|it| (it.partition, it.command));
+    pub(super) fn writers(&self) -> Standing {
+        self.writers_and(|_| false)
+    }
+
+    /// Those, and all others that have their answer.
+    fn standing(&self) -> Standing {
+        self.writers_and(|command| self.commands[command].failure.is_none())
+    }
+
+    fn writers_and(&self, counts: impl Fn(usize) -> bool) -> Standing {
+        let may_have = |it: &&Task| {
+            it.state != TaskState::Pending && (it.spec.flags.contains(Flags::WRITE) || counts(it.command))
+        };
+        let here = self
+            .operations
+            .iter()
+            .filter(|it| it.is_write || counts(it.command))
+            .map(|it| (it.partition, it.command));
         let elsewhere = self.tasks.iter().filter(may_have).map(|it| (it.partition, it.command));
         let mut all = Vec::with_capacity(self.operations.len() + self.tasks.len());
         all.extend(here.chain(elsewhere));
         all.sort_unstable();
-        Writers(all)
+        Standing(all)
     }
 }
 
-/// Partitions, and commands of a batch that may have written to them; sorted.
-pub(super) struct Writers(Vec<(PartitionId, usize)>);
+/// Partitions, and commands of a batch that no earlier one may come behind there; sorted.
+pub(super) struct Standing(Vec<(PartitionId, usize)>);
 
-impl Writers {
+impl Standing {
     /// Is a later command than this among those of the partition?
     pub(super) fn follow(&self, command: usize, partition: PartitionId) -> bool {
         let next = self.0.partition_point(|&writer| writer <= (partition, command));
