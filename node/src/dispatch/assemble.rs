@@ -188,6 +188,11 @@ impl Batch {
     }
 }
 
+/// Does a reply say that nobody could execute its command?
+pub(super) fn is_down(reply: &[u8]) -> bool {
+    reply.starts_with(b"-CLUSTERDOWN ")
+}
+
 pub(super) fn is_null(reply: &[u8]) -> bool {
     reply == b"$-1\r\n" || reply == b"_\r\n"
 }

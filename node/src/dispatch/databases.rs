@@ -119,6 +119,7 @@ pub(super) async fn flush(
         },
         None => None,
     };
+    let mut has_begun = except.is_some();
     while !pieces.is_empty() {
         let (mut batch, began) = (Batch::new(random()), node.clock().now());
         batch.begin_at(node, began);
@@ -134,6 +135,9 @@ pub(super) async fn flush(
         asker.session.written.extend(batch.written_async());
         let mut reply = Rope::new();
         batch.assemble(&mut reply, |_| None);
+        if std::mem::replace(&mut has_begun, true) && assemble::is_down(reply.copied()) {
+            return ReplyWriter::new(out, caller.version).error(assemble::UNKNOWN);
+        }
         if reply.copied().first() == Some(&b'-') {
             return reply.copy_to(out);
         }

@@ -206,22 +206,21 @@ impl Batch {
         self.commands[command].fail(failure);
     }
 
-    /// A part of the command has, or may have, changed something: it cannot be called undone as a whole.
-    fn has_written(&self, command: usize) -> bool {
-        let is_write = |task: &Task| task.spec.flags.contains(Flags::WRITE);
-        self.operations.iter().any(|it| it.command == command && it.is_write)
-            || self
-                .tasks
-                .iter()
-                .any(|it| it.command == command && is_write(it) && !matches!(it.state, TaskState::Pending))
+    /// A task is not executed, and will not be. Its command is undone only if no other part of it writes, or has.
+    pub(super) fn abandon(&mut self, at: usize) {
+        let Task { command, spec, .. } = self.tasks[at];
+        let has_others = || {
+            self.tasks.iter().filter(|it| it.command == command).nth(1).is_some()
+                || self.operations.iter().any(|it| it.command == command && it.is_write)
+        };
+        let is_torn = spec.flags.contains(Flags::WRITE) && has_others();
+        self.fail_task(at, if is_torn { Failure::Unknown } else { Failure::Down });
     }
 
     fn give_up(&mut self) {
         for at in 0..self.tasks.len() {
             if self.tasks[at].state == TaskState::Pending {
-                let command = self.tasks[at].command;
-                let failure = if self.has_written(command) { Failure::Unknown } else { Failure::Down };
-                self.fail_task(at, failure);
+                self.abandon(at);
             }
         }
     }
@@ -253,7 +252,7 @@ impl Batch {
                 Some(primary) if primary != node.id() && caller.port != Port::Cluster => continue,
                 Some(_) => {}
                 None => {
-                    self.fail_task(at, Failure::Down);
+                    self.abandon(at);
                     continue;
                 }
             }
@@ -301,6 +300,8 @@ impl Batch {
         let slot = match key {
             Some(key) => slot_of(&args[key]),
             None if is_unit(spec.id) => named().unwrap_or_default(),
+            // A part of a flush or a scan: its client would ask another node for all of that.
+            None if matches!(self.tasks[at].request, TaskRequest::Part(_)) => return self.abandon(at),
             None => 0,
         };
         let with_tls = self.commands[self.tasks[at].command].caller.with_tls;

@@ -22,7 +22,7 @@ use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
 
-use super::super::assemble::{UNKNOWN, integer};
+use super::super::assemble::{UNKNOWN, integer, is_down};
 use super::super::batch::Batch;
 use super::super::caller::Caller;
 use super::super::keyless::Asker;
@@ -372,7 +372,9 @@ fn joined(id: CommandId, parts: &[(usize, Vec<usize>)], replies: &[Bytes], calle
     let mut errors = replies.iter().filter(|reply| reply.first() == Some(&b'-'));
     let unknown = errors.clone().find(|reply| reply[1..].starts_with(UNKNOWN.as_bytes()));
     if let Some(error) = unknown.or_else(|| errors.next()) {
-        return error.clone();
+        let is_write = matches!(id, CommandId::MSet | CommandId::Del | CommandId::Unlink);
+        let is_torn = is_write && is_down(error) && !replies.iter().all(|reply| is_down(reply));
+        return if is_torn { format!("-{UNKNOWN}\r\n").into() } else { error.clone() };
     }
     let mut out = BytesMut::new();
     let mut writer = ReplyWriter::new(&mut out, caller.version);
