@@ -119,7 +119,10 @@ pub fn asks_allowance(id: CommandId, args: &Args<'_>) -> bool {
     use CommandId::*;
     let pops =
         matches!(id, LPop | RPop | LMPop | BlMPop | SPop | ZPopMin | ZPopMax | ZMPop | BzMPop | HGetDel);
-    let may_repeat = matches!(id, MGet | HMGet | SRandMember | HRandField | ZRandMember | Sort | SortRo);
+    let may_repeat = matches!(
+        id,
+        MGet | HMGet | SRandMember | HRandField | ZRandMember | Sort | SortRo | XRead | XReadGroup
+    );
     args.len() > 2 && (pops || may_repeat)
 }
 

@@ -3,7 +3,6 @@
 //! For: `XREAD`, `XREADGROUP`.
 //! Not here: one range of one stream (`range`).
 
-use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
 use smallvec::SmallVec;
@@ -172,18 +171,24 @@ impl<'a> Request<'a> {
 struct Answer {
     body: Slate,
     streams: usize,
+    bytes_max: usize,
     version: ProtocolVersion,
 }
 
 impl Answer {
-    fn new(version: ProtocolVersion) -> Self {
-        Self { body: Slate::default(), streams: 0, version }
+    fn new(call: &Call<'_>) -> Self {
+        Self {
+            body: Slate::default(),
+            streams: 0,
+            bytes_max: call.allowance.longest(),
+            version: call.reply.version(),
+        }
     }
 
     /// Whether it is so large that other streams have to wait for the next call: the same one may be listed again
     /// and again.
     fn is_full(&self) -> bool {
-        self.body.bytes.len() > BULK_BYTES_MAX
+        self.body.bytes.len() > self.bytes_max
     }
 
     /// Opens the part of a stream: its entries are to be written next.
@@ -215,7 +220,7 @@ impl Answer {
 pub fn xread(call: &mut Call<'_>) {
     call.answer(|call| {
         let request = Request::parse(&call.args, false)?;
-        let mut answer = Answer::new(call.reply.version());
+        let mut answer = Answer::new(call);
         for (place, from) in request.places(call)? {
             let (Start::After(after), false) = (from, answer.is_full()) else { continue };
             let Some(stream) = again(call, place).filter(|stream| stream.top_id() > after) else { continue };
@@ -231,7 +236,7 @@ pub fn xread(call: &mut Call<'_>) {
 pub fn xreadgroup(call: &mut Call<'_>) {
     call.answer(|call| {
         let request = Request::parse(&call.args, true)?;
-        let mut answer = Answer::new(call.reply.version());
+        let mut answer = Answer::new(call);
         let places = request.places(call)?;
         if call.leeway.is_some() {
             let delivered = |&(place, from)| request.delivered(again(call, place)?, from);

@@ -23,11 +23,13 @@ use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::decode::encoded_request;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter, reply_length};
 use korum_protocol::rope::Rope;
+use tokio::task::coop::consume_budget;
 
 use super::super::assemble::{DOWN, integer};
 use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::execute;
+use super::super::room::longest_answer;
 use super::super::route::{Port, Route, route};
 use super::anchor::anchor;
 use super::once::Asked;
@@ -52,7 +54,7 @@ pub(super) const TOO_MANY_SLOTS: &str = "ERR a command cannot wait for keys of m
 const OPTIONS_MAX: usize = 16;
 const OPTION_BYTES_MAX: usize = 256;
 /// What a slot takes that is waited for, bytes.
-const PART_BYTES: usize = 2 << 10;
+const PART_BYTES: usize = 3 << 10;
 
 /// A command whose keys are in several slots, as commands on one slot each.
 #[derive(Clone)]
@@ -213,9 +215,8 @@ impl Blocking<'_> {
 
     /// Takes from the first key that has something. Parts that nobody serves now are left `unseen`.
     async fn take_first<'a>(&mut self, several: &'a Several, unseen: &mut Vec<&'a Part>) -> Option<Rope> {
-        let (view, deadline) = (self.node.view(), self.node.request_deadline());
-        let asked: Vec<Asked> =
-            several.parts.iter().map(|part| self.ask(&view, part.slot, &part.look)).collect();
+        let deadline = self.node.request_deadline();
+        let asked = self.ask_all(several, |part| &part.look).await;
         let mut found = Vec::new();
         for (part, asked) in several.parts.iter().zip(asked) {
             let step = self.answer(asked, part.slot, &part.look, false, deadline).await;
@@ -240,6 +241,22 @@ impl Blocking<'_> {
         None
     }
 
+    /// Asks one part after the other, until those of this node have said more than an answer may.
+    async fn ask_all(&self, several: &Several, request: fn(&Part) -> &Bytes) -> Vec<Asked> {
+        let (mut all, mut bytes) = (Vec::with_capacity(several.parts.len()), 0);
+        for part in &several.parts {
+            let asked = all.push_mut(self.ask(&self.node.view(), part.slot, request(part)));
+            if let Asked::Here(batch) = asked {
+                bytes += batch.out.len();
+            }
+            if !several.takes && bytes > longest_answer(self.node) {
+                break;
+            }
+            consume_budget().await;
+        }
+        all
+    }
+
     /// Takes what one part has, which may be nothing.
     async fn take(&mut self, part: &Part, deadline: Tick) -> Step {
         let asked = self.ask(&self.node.view(), part.slot, &part.run);
@@ -248,20 +265,23 @@ impl Blocking<'_> {
 
     /// Reads all parts, each at a moment of its own; `None` if none has anything.
     async fn read_all(&mut self, several: &Several) -> Option<Rope> {
-        let (view, deadline) = (self.node.view(), self.node.request_deadline());
-        let asked: Vec<Asked> =
-            several.parts.iter().map(|part| self.ask(&view, part.slot, &part.run)).collect();
-        let mut replies = Vec::with_capacity(several.parts.len());
+        let deadline = self.node.request_deadline();
+        let asked = self.ask_all(several, |part| &part.run).await;
+        let (mut replies, mut bytes) = (Vec::with_capacity(several.parts.len()), 0);
         for (part, asked) in several.parts.iter().zip(asked) {
             let reply = self.insist(asked, part.slot, &part.run, false, deadline).await;
             if reply.copied().first() == Some(&b'-') {
                 return Some(reply);
             }
+            bytes += reply.len();
             replies.push(reply);
+            if bytes > longest_answer(self.node) {
+                break;
+            }
+            consume_budget().await;
         }
         let (several, version) = (several.clone(), self.caller.version);
-        let is_long = replies.iter().map(Rope::len).sum::<usize>() >= LENGTHY_BYTES;
-        aside_if(is_long, move || several.joined(&replies, version).map(Rope::into_held)).await
+        aside_if(bytes >= LENGTHY_BYTES, move || several.joined(&replies, version).map(Rope::into_held)).await
     }
 
     /// Waits until one of the parts has something, and takes or answers it. Those that were `unseen` at first
