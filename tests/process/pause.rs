@@ -14,7 +14,7 @@ use crate::size;
 #[test]
 fn a_delete_of_several_slots_is_not_repeated_by_a_node_that_wakes() {
     let _alone = alone();
-    let cluster = Cluster::start_networked(2, &[]);
+    let cluster = Cluster::start_networked(2, &["--request-timeout", "30s"]);
     let [there, absent] = [0, 1].map(|node| cluster.key_of("k", node));
     let [mut other, mut sleeper] = [0, 1].map(|node| cluster.client(node));
     let mut call = |line: String| other.call(&line).expect("a reply");

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use korum_protocol::command::{Flags, key_positions};
+use korum_protocol::command::key_positions;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
@@ -17,7 +17,7 @@ use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 
 use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::forwarded::is_unit;
-use super::parts::{Counted, Failure, Into, Task, TaskRequest, TaskState};
+use super::parts::{Counted, Failure, Into, TaskRequest, TaskState};
 use super::publish;
 use super::route::{Port, moved};
 use crate::env::Tick;
@@ -206,21 +206,10 @@ impl Batch {
         self.commands[command].fail(failure);
     }
 
-    /// A task is not executed, and will not be. Its command is undone only if no other part of it writes, or has.
-    pub(super) fn abandon(&mut self, at: usize) {
-        let Task { command, spec, .. } = self.tasks[at];
-        let has_others = || {
-            self.tasks.iter().filter(|it| it.command == command).nth(1).is_some()
-                || self.operations.iter().any(|it| it.command == command && it.is_write)
-        };
-        let is_torn = spec.flags.contains(Flags::WRITE) && has_others();
-        self.fail_task(at, if is_torn { Failure::Unknown } else { Failure::Down });
-    }
-
     fn give_up(&mut self) {
         for at in 0..self.tasks.len() {
             if self.tasks[at].state == TaskState::Pending {
-                self.abandon(at);
+                self.fail_task(at, Failure::Down);
             }
         }
     }
@@ -252,7 +241,7 @@ impl Batch {
                 Some(primary) if primary != node.id() && caller.port != Port::Cluster => continue,
                 Some(_) => {}
                 None => {
-                    self.abandon(at);
+                    self.fail_task(at, Failure::Down);
                     continue;
                 }
             }
@@ -301,7 +290,9 @@ impl Batch {
             Some(key) => slot_of(&args[key]),
             None if is_unit(spec.id) => named().unwrap_or_default(),
             // A part of a flush or a scan: its client would ask another node for all of that.
-            None if matches!(self.tasks[at].request, TaskRequest::Part(_)) => return self.abandon(at),
+            None if matches!(self.tasks[at].request, TaskRequest::Part(_)) => {
+                return self.fail_task(at, Failure::Down);
+            }
             None => 0,
         };
         let with_tls = self.commands[self.tasks[at].command].caller.with_tls;

@@ -138,6 +138,7 @@ pub(super) struct Operation {
     pub partition: PartitionId,
     /// Where the partition stood after it. The sequence is for simulations, and may be missing elsewhere.
     pub position: Position,
+    /// It must not be repeated: it has changed or published something.
     pub is_write: bool,
 }
 

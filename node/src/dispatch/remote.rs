@@ -200,7 +200,7 @@ impl Batch {
             if task.state == TaskState::Pending
                 && writers.get_or_insert_with(|| self.writers()).follow(task.command, task.partition)
             {
-                self.abandon(at);
+                self.fail_task(at, Failure::Down);
             }
         }
     }

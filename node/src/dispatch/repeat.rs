@@ -40,9 +40,9 @@ impl Batch {
         input: &[u8],
         deadline: Tick,
     ) -> HashMap<usize, Rope> {
-        let (mut replies, standing) = (HashMap::new(), self.standing());
+        let (mut replies, overtakers) = (HashMap::new(), self.overtakers());
         for command in commands {
-            if self.is_overtaken(command, &standing) {
+            if self.is_overtaken(command, &overtakers) {
                 continue;
             }
             let (range, caller) = self.request(command);
@@ -93,23 +93,23 @@ impl Batch {
     }
 
     /// A later command of the batch stands, on a partition that this one is about: run again, it would come behind that.
-    fn is_overtaken(&self, command: usize, standing: &Standing) -> bool {
+    fn is_overtaken(&self, command: usize, overtakers: &Overtakers) -> bool {
         let executed = self.operations.iter().filter(|it| it.command == command).map(|it| it.partition);
         let tasks = self.tasks.iter().filter(|it| it.command == command).map(|it| it.partition);
-        executed.chain(tasks).any(|partition| standing.follow(command, partition))
+        executed.chain(tasks).any(|partition| overtakers.follow(command, partition))
     }
 
     /// Which commands may have written so far.
-    pub(super) fn writers(&self) -> Standing {
+    pub(super) fn writers(&self) -> Overtakers {
         self.writers_and(|_| false)
     }
 
     /// Those, and all others that have their answer.
-    fn standing(&self) -> Standing {
+    fn overtakers(&self) -> Overtakers {
         self.writers_and(|command| self.commands[command].failure.is_none())
     }
 
-    fn writers_and(&self, counts: impl Fn(usize) -> bool) -> Standing {
+    fn writers_and(&self, counts: impl Fn(usize) -> bool) -> Overtakers {
         let may_have = |it: &&Task| {
             it.state != TaskState::Pending && (it.spec.flags.contains(Flags::WRITE) || counts(it.command))
         };
@@ -122,18 +122,18 @@ impl Batch {
         let mut all = Vec::with_capacity(self.operations.len() + self.tasks.len());
         all.extend(here.chain(elsewhere));
         all.sort_unstable();
-        Standing(all)
+        Overtakers(all)
     }
 }
 
 /// Partitions, and commands of a batch that no earlier one may come behind there; sorted.
-pub(super) struct Standing(Vec<(PartitionId, usize)>);
+pub(super) struct Overtakers(Vec<(PartitionId, usize)>);
 
-impl Standing {
+impl Overtakers {
     /// Is a later command than this among those of the partition?
     pub(super) fn follow(&self, command: usize, partition: PartitionId) -> bool {
-        let next = self.0.partition_point(|&writer| writer <= (partition, command));
-        self.0.get(next).is_some_and(|&(written, _)| written == partition)
+        let next = self.0.partition_point(|&other| other <= (partition, command));
+        self.0.get(next).is_some_and(|&(other, _)| other == partition)
     }
 }
 

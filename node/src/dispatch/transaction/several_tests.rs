@@ -153,9 +153,10 @@ fn replies_of_parts_become_the_reply_of_the_command() {
     );
     assert_eq!(reply(CommandId::Del, [":2\r\n", ":1\r\n"]), ":3\r\n");
     assert_eq!(reply(CommandId::MSet, ["+OK\r\n", "+OK\r\n"]), "+OK\r\n");
-    assert_eq!(reply(CommandId::MSet, ["+OK\r\n", "-CLUSTERDOWN x\r\n"]), "-CLUSTERDOWN x\r\n");
+    assert_eq!(reply(CommandId::MSet, ["-CLUSTERDOWN x\r\n"; 2]), "-CLUSTERDOWN x\r\n");
     let unknown: &str = Box::leak(format!("-{UNKNOWN}\r\n").into_boxed_str());
     assert_eq!(reply(CommandId::MSet, ["-CLUSTERDOWN x\r\n", unknown]), unknown);
+    assert_eq!(reply(CommandId::MSet, ["+OK\r\n", "-CLUSTERDOWN x\r\n"]), unknown);
 }
 
 #[test]
