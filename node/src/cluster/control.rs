@@ -38,6 +38,10 @@ const REACH: Duration = Duration::from_secs(1);
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
 /// For so long it takes no others then: more than going takes, less than a proposal may. If it still leads, it is needed.
 const RETIRED: Duration = Duration::from_secs(1);
+/// A map that stands still for so long, and so many leases, is stuck: longer than a snapshot takes, or a slow disk. Nobody
+/// would serve what its node is given.
+const STUCK: Duration = Duration::from_secs(5);
+const STUCK_LEASES: u32 = 4;
 
 /// Decodes, answers, encodes.
 pub(super) async fn handle(shared: &Arc<Shared>, from: NodeId, is_member: bool, request: Bytes) -> Bytes {
@@ -150,7 +154,8 @@ fn heartbeat(shared: &Shared, beat: &Heartbeat) -> HeartbeatReply {
     if beat.incarnation < known || matches!(record.liveness, Liveness::Down { .. }) {
         return HeartbeatReply::MarkedDown { known };
     }
-    let is_stuck = leading.watch.is_stuck(beat.node, beat.incarnation, beat.epoch, view.map.epoch, now);
+    let lag = leading.watch.note_lag(beat.node, beat.incarnation, beat.epoch, view.map.epoch, now);
+    let is_stuck = lag >= STUCK.max(STUCK_LEASES * shared.timing.lease);
     // Unheard, it is marked down. What nobody else has is better out of reach than lost.
     if (is_stuck || reach::is_shunned(shared, beat.node)) && !has_only_copies(&view, beat.node) {
         return HeartbeatReply::NotConfirmed;

@@ -112,7 +112,8 @@ fn lead(shared: &Arc<Shared>) {
             }
             Decision::MarkDown { node, why: Why::Silent, .. }
                 if reach::is_deaf(shared, since, reach::lately(shared))
-                    || leading.watch.silent_for(node, now) < ONLY_COPY_PATIENCE
+                    || (leading.watch.silent_for(node, now) < ONLY_COPY_PATIENCE
+                        || reach::has_asked(shared, node, timing.lease))
                         && has_only_copies(&view, node) =>
             {
                 continue;

@@ -36,9 +36,6 @@ const RETURNS: Duration = Duration::from_secs(1);
 /// silent node is waited for.
 const HEIRS: Duration = Duration::from_secs(6);
 
-/// A map that is behind for so long and does not move is stuck: longer than a snapshot takes, or a slow disk.
-const STUCK: Duration = Duration::from_secs(5);
-
 /// What the leader should propose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decision {
@@ -187,20 +184,19 @@ impl Watch {
         }
     }
 
-    /// To be asked before a heartbeat is [heard](Self::heard) whose map is of `epoch`, beside the `newest`: does that stand
-    /// still? So it is where a disk hangs, and nobody would serve what the node is given.
-    pub fn is_stuck(
+    /// Before a heartbeat is [heard](Self::heard) whose map is of `epoch`: for how long that has stood still behind the `newest`.
+    pub fn note_lag(
         &mut self,
         node: NodeId,
         incarnation: Incarnation,
         epoch: Epoch,
         newest: Epoch,
         now: Tick,
-    ) -> bool {
+    ) -> Duration {
         let observing_since = self.observing_since;
         let seen = self.entry(node, incarnation);
         seen.behind_since = seen.behind_since.or(Some(now)).filter(|_| epoch < newest && epoch <= seen.epoch);
-        seen.behind_since.is_some_and(|since| now.since(since.max(observing_since)) >= STUCK)
+        seen.behind_since.map_or(Duration::ZERO, |since| now.since(since.max(observing_since)))
     }
 
     /// Has a heartbeat of this run arrived since this node leads, with a map at least as new as `epoch`?

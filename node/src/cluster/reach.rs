@@ -66,7 +66,8 @@ pub(super) fn is_deaf(shared: &Shared, since: Tick, time: Duration) -> bool {
         && !shared.consensus.is_quorum(|node| has_asked(shared, node, time))
 }
 
-fn has_asked(shared: &Shared, node: NodeId, within: Duration) -> bool {
+/// Has a request of this node come `within` so long a time, heard or not?
+pub(super) fn has_asked(shared: &Shared, node: NodeId, within: Duration) -> bool {
     lock(&shared.askers).get(&node).is_some_and(|asker| shared.clock.now().since(asker.asked) <= within)
 }
 

@@ -164,12 +164,12 @@ fn a_run_that_has_just_been_registered_gets_time_to_heartbeat() {
 fn a_map_is_stuck_that_stays_behind_and_does_not_move() {
     let World { mut watch, mut now, .. } = World::new();
     let beat = |epoch| {
-        now = now + STUCK;
-        let is_stuck = watch.is_stuck(TWO, RUN, Epoch(epoch), Epoch(9), now);
+        now = now + Duration::from_secs(1);
+        let lag = watch.note_lag(TWO, RUN, Epoch(epoch), Epoch(9), now);
         watch.heard(TWO, RUN, Epoch(epoch), now);
-        is_stuck
+        lag.as_secs()
     };
-    assert_eq!([1, 2, 2, 2, 3, 9, 9, 9].map(beat), [false, false, false, true, false, false, false, false]);
+    assert_eq!([1, 2, 2, 2, 3, 9, 9, 9].map(beat), [0, 0, 0, 1, 0, 0, 0, 0]);
 }
 
 #[test]
