@@ -116,9 +116,14 @@ impl Primary {
         }
     }
 
-    /// As [`Self::admits`], for keys that expire or are evicted: copies for which that has to wait are marked.
-    pub fn admits_removal(&mut self) -> bool {
-        !self.hold_up_unless(|_| true) && self.admits(true) == Admission::Ready
+    /// As [`Self::admits`], for keys that expire or are evicted: copies for which that has to wait are marked, unless one
+    /// is catching up, which is not worth dropping for them.
+    pub fn ask_to_remove(&mut self) -> bool {
+        let is_ready = self.admits(true) == Admission::Ready;
+        if !is_ready && !self.copies.iter().any(PeerCopy::is_catching_up) {
+            self.hold_up_unless(|_| true);
+        }
+        is_ready
     }
 
     /// Does the credit of short writes stand no worse than this at all required copies?

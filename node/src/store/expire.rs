@@ -79,7 +79,7 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effor
     let Partition { role: Role::Primary(primary), history, keyspace, .. } = partition else {
         return Swept::NOTHING;
     };
-    if !node.is_leased() || !primary.admits_removal() {
+    if !node.is_leased() || !primary.ask_to_remove() {
         return Swept::NOTHING;
     }
     let began = node.clock().now();

@@ -197,7 +197,7 @@ impl Evictor {
         }
         let is_stuck =
             |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && copy.is_behind_brim());
-        if self.copied_by.is_some_and(is_stuck) || !node.is_leased() || !primary.admits_removal() {
+        if self.copied_by.is_some_and(is_stuck) || !node.is_leased() || !primary.ask_to_remove() {
             return Err(Skip::NotNow);
         }
         if self.hand.resume() {
