@@ -125,9 +125,10 @@ impl Directory {
     }
 
     fn write_new(&self, name: &str, bytes: &[u8]) -> io::Result<File> {
-        let mut file = File::create(self.0.join(format!("{name}.new")))?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
+        let path = self.0.join(format!("{name}.new"));
+        let mut file = File::create(&path)?;
+        // Half of it would keep the last room of the disk from the log.
+        file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(&path)))?;
         Ok(file)
     }
 

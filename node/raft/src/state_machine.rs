@@ -20,7 +20,7 @@ use super::types::{
 };
 use super::writer::Writer;
 
-/// Pause after a snapshot that could not be written.
+/// Pause after a snapshot that could not be written: an operator has to act, and each attempt is a line of the log.
 const SAVE_AGAIN: Duration = Duration::from_secs(5);
 
 /// The latest snapshot, in memory as on disk.

@@ -2,7 +2,7 @@
 //!
 //! For: durability off Raft's own thread, with one `fdatasync` for everything that waits.
 //! Not here: what is written (`journal`, `state_machine`), files that are written as a whole (`whole_files`).
-//! Rule: after the first failure nothing more is written; whoever asks gets that failure.
+//! Rule: after the first failure of either nothing more is written; whoever asks gets that failure.
 
 use std::io;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
