@@ -2,7 +2,7 @@
 //!
 //! For: [`CommandSpec`] and the words it is made of; the `commands!` macro in which families list theirs.
 //! Not here: the words (`flags`), the lists (`string`, `key`, …), finding one (`table`), printing (`introspect`).
-//! Facts follow Redis 7.0 and are compared with it by `tests/resp_commands.rs`.
+//! Facts follow Redis 7.0 and are compared with it by `tests/resp/commands.rs`.
 
 use super::flags::{Categories, Flags, KeyFlags};
 use super::id::CommandId;

@@ -1,7 +1,5 @@
 //! Replica sets of whole clusters (PLACEMENT.md §5 to §7): against a slow oracle, and statistically.
 
-mod map_support;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use korum_protocol::id::NodeId;
@@ -9,8 +7,9 @@ use korum_protocol::map::{ClusterMap, MapChange, Membership, NodeList, Partition
 use korum_protocol::placement::choose_k::{Ranking, unit_seed};
 use korum_protocol::placement::indices;
 use korum_protocol::placement::table::{Placement, rank_of_nodes};
-use map_support::{admit, apply, cluster, create, join, settle};
 use proptest::prelude::*;
+
+use crate::support::{admit, apply, cluster, create, join, settle};
 
 /// A node in a few words: weight, zone, is it eligible.
 type Spec = (u8, u8, bool);

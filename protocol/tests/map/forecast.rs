@@ -1,11 +1,10 @@
 //! What is said before a change is what the change then does.
 
-mod map_support;
-
 use korum_protocol::id::NodeId;
 use korum_protocol::map::forecast::{Forecast, Question, forecast};
 use korum_protocol::map::{MapChange, View};
-use map_support::{admit, apply, cluster, is_forbidden, is_outdated, join, mark_down, settle};
+
+use crate::support::{admit, apply, cluster, is_forbidden, is_outdated, join, mark_down, settle};
 
 fn add(count: usize) -> Question {
     Question::Add { count, zone: String::new(), weight: 1 }

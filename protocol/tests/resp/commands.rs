@@ -6,8 +6,8 @@ use korum_protocol::command::{
 };
 use korum_protocol::resp::{Parsed, ProtocolVersion, Reply, ReplyDecoder, ReplyWriter, RequestParser};
 
-const FACTS: &str = include_str!("commands_redis_7_0.txt");
-const REPLIES: &str = include_str!("replies_redis_7_0.txt");
+const FACTS: &str = include_str!("../commands_redis_7_0.txt");
+const REPLIES: &str = include_str!("../replies_redis_7_0.txt");
 
 /// What we have and Redis 7.0 has not.
 const NEWER: [&str; 14] = [

@@ -1,7 +1,6 @@
 //! Small helpers for tests of the map: a cluster in a few words.
-#![allow(dead_code, missing_docs)]
 
-use korum_protocol::id::{ClusterId, Epoch, Incarnation, NodeId};
+use korum_protocol::id::{ClusterId, Incarnation, NodeId};
 use korum_protocol::map::apply::SETTING_VERSION;
 use korum_protocol::map::{Addresses, LossPolicy, MapChange, Move, PartitionId, Refusal, Registration, View};
 use korum_protocol::peer::frame::VERSION;
@@ -111,6 +110,22 @@ pub fn is_forbidden<T>(outcome: &Result<T, Refusal>) -> bool {
     matches!(outcome, Err(Refusal::Forbidden(_)))
 }
 
-pub fn next_epoch(view: &View) -> Epoch {
-    view.map.epoch.next()
+pub fn with_loss_policy(policy: &str) -> MapChange {
+    MapChange::Set { name: "loss-policy".to_owned(), value: Some(policy.to_owned()) }
+}
+
+pub fn move_of(view: &View, partition: PartitionId, node: NodeId) -> MapChange {
+    MapChange::Cutover {
+        membership_epoch: view.map.membership_epoch,
+        moves: vec![step(view, partition, node)],
+    }
+}
+
+pub fn register(node: u64, incarnation: u64) -> MapChange {
+    MapChange::Register { node: NodeId(node), registration: registration(node, incarnation) }
+}
+
+/// A partition and a node, such that the partition is held by others and `wanted` is true of the row.
+pub fn find(view: &View, wanted: impl Fn(&korum_protocol::map::Row) -> bool) -> PartitionId {
+    view.table.rows.iter().position(wanted).expect("there is such a partition") as PartitionId
 }

@@ -1,13 +1,12 @@
 //! Random histories of a cluster: what must hold after every change of the map.
 
-mod map_support;
-
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::check::check;
 use korum_protocol::map::{Liveness, LossPolicy, MapChange, Membership, PartitionId, View};
 use korum_protocol::peer::frame::VERSION_MIN;
-use map_support::{apply, create, cutover, join, mark_down, registration, speak_newest, step};
 use proptest::prelude::*;
+
+use crate::support::{apply, create, cutover, join, mark_down, registration, speak_newest, step};
 
 /// Raw numbers that become a change in the light of the present view.
 type Raw = (u8, u8, u16);
@@ -222,7 +221,7 @@ proptest! {
 
 #[test]
 fn a_new_id_at_a_living_nodes_address_takes_everything_from_it() {
-    let view = map_support::cluster(3, 64, 2, 7);
+    let view = crate::support::cluster(3, 64, 2, 7);
     let mut newcomer = registration(2, 1);
     newcomer.zone = "a".to_owned();
     let change = MapChange::Join { node: NodeId(9), registration: newcomer };

@@ -1,0 +1,5 @@
+//! The ranking of nodes for a partition.
+
+mod baselines;
+mod golden;
+mod ranking;

@@ -1,0 +1,5 @@
+//! Requests, replies and the table of commands.
+
+mod commands;
+mod reply;
+mod request;
