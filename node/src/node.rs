@@ -318,8 +318,7 @@ impl Node {
     #[must_use]
     pub fn peer_address(&self, peer: NodeId, incarnation: Incarnation) -> Option<String> {
         let view = self.view();
-        let record = view.map.nodes.get(&peer)?;
-        (record.is_up() && record.incarnation == incarnation).then(|| peer_address(&record.addresses))
+        view.map.is_up_as(peer, incarnation).then(|| peer_address(&view.map.nodes[&peer].addresses))
     }
 
     /// Waits until the map no longer shows that run of a peer up.

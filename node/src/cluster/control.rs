@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::apply::SETTING_VERSION;
-use korum_protocol::map::{ClusterMap, Liveness, MapChange, NodeRecord, Refusal, Registration};
+use korum_protocol::map::{ClusterMap, Liveness, MapChange, Refusal, Registration};
 use korum_protocol::peer::message::{
     ControlReply, ControlRequest, EVIDENCE_MAX, Evidence, Heartbeat, HeartbeatReply, LeaderHint, Purpose,
 };
@@ -363,8 +363,7 @@ async fn see_heirs(shared: &Shared, leaving: NodeId) {
     let missed = shared.clock.now();
     let all = async {
         for (node, run, address) in &missing {
-            let is_up = |record: &NodeRecord| record.is_up() && record.incarnation == *run;
-            while shared.view().is_some_and(|view| view.map.nodes.get(node).is_some_and(is_up)) {
+            while shared.view().is_some_and(|view| view.map.is_up_as(*node, *run)) {
                 reach::note_waiting(shared, leaving);
                 // A heartbeat alone may have been under way when it ended, an answer alone may be its next run's.
                 let is_heard = lock(&shared.leading).watch.has_heard_since(*node, *run, missed);

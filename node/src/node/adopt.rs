@@ -97,12 +97,7 @@ impl Node {
     /// A link and a forward connection to every run of a peer that is up. They end by themselves.
     fn keep_peers(self: &Arc<Self>, view: &View) {
         let mut keepers = lock(&self.keepers);
-        keepers.retain(|node, incarnation| {
-            view.map
-                .nodes
-                .get(node)
-                .is_some_and(|record| record.is_up() && record.incarnation == *incarnation)
-        });
+        keepers.retain(|node, run| view.map.is_up_as(*node, *run));
         for link in self.links.all() {
             if self.peer_address(link.peer, link.incarnation).is_none() {
                 link.break_off();

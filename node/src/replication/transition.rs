@@ -157,11 +157,7 @@ fn become_primary(
 /// holders and are not any more are no longer waited for.
 fn keep_known_copies(primary: &mut Primary, row: &Row, view: &View) {
     primary.copies.retain_mut(|copy| {
-        let is_same_run = view
-            .map
-            .nodes
-            .get(&copy.node)
-            .is_some_and(|record| record.is_up() && record.incarnation == copy.incarnation);
+        let is_same_run = view.map.is_up_as(copy.node, copy.incarnation);
         let is_holder = row.holders.contains(&copy.node);
         let is_kept = is_same_run && (is_holder || row.replica_set.contains(&copy.node));
         copy.proposed = copy.proposed.filter(|&epoch| epoch == view.map.membership_epoch);

@@ -91,6 +91,12 @@ impl ClusterMap {
         self.nodes.get(&node).is_some_and(NodeRecord::is_up)
     }
 
+    /// Is it up, and in this run?
+    #[must_use]
+    pub fn is_up_as(&self, node: NodeId, run: Incarnation) -> bool {
+        self.nodes.get(&node).is_some_and(|record| record.is_up() && record.incarnation == run)
+    }
+
     /// Are partitions to have copies beside their primaries, and are there nodes for them?
     #[must_use]
     pub fn wants_copies(&self) -> bool {

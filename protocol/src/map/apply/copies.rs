@@ -53,9 +53,8 @@ pub(super) fn drop_holders(view: &View, drops: &[Move]) -> Result<Edit, Refusal>
 
 /// Is what a move assumes still so?
 fn holds(view: &View, step: &Move) -> bool {
-    let node = view.map.nodes.get(&step.node);
     view.table.rows.get(usize::from(step.partition)).is_some_and(|row| row.era == step.era)
-        && node.is_some_and(|node| node.is_up() && node.incarnation == step.incarnation)
+        && view.map.is_up_as(step.node, step.incarnation)
 }
 
 fn applied_any(edit: Edit) -> Result<Edit, Refusal> {
