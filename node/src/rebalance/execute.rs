@@ -86,8 +86,6 @@ struct Found {
     held_up: BTreeMap<PartitionId, Tick>,
     /// Copies that wait for a repair or a chunk.
     waiting: Vec<Stream>,
-    /// The same, where clients wait for them: they go first.
-    awaited: Vec<Stream>,
     /// Partitions that are being brought to each node.
     under_way: BTreeMap<NodeId, usize>,
     /// Nodes that have no room for their copies. Those are not under way, so that repairs do not wait behind them.
@@ -156,8 +154,11 @@ impl Rebalancer {
         }
         self.begin_copies(&mut found);
         (self.busy, self.held_up) = (found.busy, found.held_up);
-        found.awaited.sort_by_key(|stream| !self.held_up.contains_key(&stream.partition));
-        self.streams.replace(found.awaited.into_iter().chain(found.waiting).collect());
+        // Those that clients wait for go first.
+        found
+            .waiting
+            .sort_by_key(|stream| (!stream.is_awaited, !self.held_up.contains_key(&stream.partition)));
+        self.streams.replace(found.waiting);
         self.drop_lagging(found.lagging);
         let has_proposed = self.cut_over(&view, found.open, found.ready);
         found.has_missed || has_proposed || !self.streams.is_empty()
@@ -254,8 +255,7 @@ impl Rebalancer {
                     found.full.insert(copy.node);
                     continue;
                 }
-                let queue = if copy.is_required { &mut found.awaited } else { &mut found.waiting };
-                queue.push(stream);
+                found.waiting.push(stream);
                 found.busy.insert(id);
             }
             if let Some(task) = tasks.iter().find(|task| task.target == copy.node) {
@@ -342,7 +342,7 @@ impl Rebalancer {
         let node = Arc::clone(&self.node);
         tracing::warn!(
             partitions = drops.len(),
-            "replicas do not acknowledge: they stop being holders until they have caught up"
+            "replicas are silent or too far behind: they stop being holders until they have caught up"
         );
         self.drop = Some(self.node.executor().spawn(async move {
             // The outcome is in the map; until then the copies are waited for.
