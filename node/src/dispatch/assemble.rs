@@ -4,7 +4,6 @@
 //! Not here: waiting for them (`finish`).
 
 use bytes::BytesMut;
-use korum_protocol::command::Flags;
 use korum_protocol::resp::{self, Reply, ReplyDecoder, ReplyWriter};
 use korum_protocol::rope::{Mark, Rope};
 
@@ -135,18 +134,14 @@ impl Batch {
         answers
     }
 
-    /// A part of a command with these `tasks` has, or may have, changed something: it cannot be called undone as a whole.
-    fn has_written(&self, command: usize, tasks: &[Task]) -> bool {
-        let has_run = |task: &Task| matches!(task.state, TaskState::Sent | TaskState::Done(_));
-        tasks.iter().any(|task| has_run(task) && task.spec.flags.contains(Flags::WRITE))
-            || self.operations.iter().any(|it| it.command == command && it.is_write)
-    }
-
     fn reply_of(&self, at: usize, command: &CommandReply, tasks: &[Task], to: &mut Rope) {
         let mut writer = ReplyWriter::holding(to, command.caller.version);
+        let has_run = |task: &Task| matches!(task.state, TaskState::Sent | TaskState::Done(_));
         match command.failure {
             Some(Failure::Unknown) => return writer.error(UNKNOWN),
-            Some(Failure::Down) if self.has_written(at, tasks) => return writer.error(UNKNOWN),
+            Some(Failure::Down) if self.writes(at, tasks.iter().filter(|task| has_run(task))) => {
+                return writer.error(UNKNOWN);
+            }
             Some(Failure::Down | Failure::Again) => return writer.error(DOWN),
             None => {}
         }

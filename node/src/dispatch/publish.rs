@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use compact_str::ToCompactString;
 use korum_protocol::command::{CommandId, CommandSpec, Group};
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
@@ -41,7 +42,6 @@ use crate::net::pubsub::{Message, Topic};
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::store::database::split;
-use crate::store::integer::text_len;
 use crate::store::notice::Name;
 use crate::store::{Classes, Databases, Notice, Source};
 
@@ -287,9 +287,8 @@ fn announce_all(node: &Node, effects: &mut Effects, databases: &Databases) {
 }
 
 fn event_channel(front: &[u8], database: u8, end: &[u8]) -> Name {
-    let digits = [100, 10, 1].map(|unit| b'0' + database / unit % 10);
     let mut channel = Name::from_slice(front);
-    for part in [&digits[digits.len() - text_len(database.into())..], b"__:", end] {
+    for part in [database.to_compact_string().as_bytes(), b"__:", end] {
         channel.extend_from_slice(part);
     }
     channel

@@ -157,11 +157,13 @@ impl Batch {
     /// A command is repeated as a whole: a `DEL` that found nothing here may delete elsewhere, or have.
     fn writes_in_any_part(&self, command: usize) -> bool {
         let is_part = |task: &Task| !matches!(task.request, TaskRequest::Whole) && !is_unit(task.spec.id);
+        self.writes(command, self.tasks.iter().filter(|task| task.command == command && is_part(task)))
+    }
+
+    /// Has a command changed something here, or may one of these tasks of it?
+    pub(super) fn writes<'t>(&self, command: usize, mut tasks: impl Iterator<Item = &'t Task>) -> bool {
         self.operations.iter().any(|it| it.command == command && it.is_write)
-            || self
-                .tasks
-                .iter()
-                .any(|it| it.command == command && is_part(it) && it.spec.flags.contains(Flags::WRITE))
+            || tasks.any(|task| task.spec.flags.contains(Flags::WRITE))
     }
 
     /// Tells a simulation what is answered.
