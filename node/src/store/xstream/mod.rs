@@ -11,6 +11,8 @@ use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::ordered::Ordered;
 use super::value::ValueRef;
+use std::iter::Chain;
+use std::option::IntoIter;
 use std::sync::Arc;
 
 mod block;
@@ -70,6 +72,11 @@ impl Account {
         self.add(block);
         result
     }
+}
+
+/// Skips at once, so that a clone does not do it again: readers count entries before they write them.
+fn behind<I: Iterator>(mut items: I, is_skipped: impl Fn(&I::Item) -> bool) -> Chain<IntoIter<I::Item>, I> {
+    items.find(|item| !is_skipped(item)).into_iter().chain(items)
 }
 
 impl PartialEq for Stream {
@@ -167,10 +174,8 @@ impl Stream {
 
     /// The entries from `start` to `end`, both included, in order.
     pub fn range(&self, start: StreamId, end: StreamId) -> impl Iterator<Item = Entry<'_>> + Clone + use<'_> {
-        self.blocks_of(start, end)
-            .flat_map(|(first, block)| block.entries(*first))
-            .skip_while(move |entry| entry.id < start)
-            .take_while(move |entry| entry.id <= end)
+        let entries = self.blocks_of(start, end).flat_map(|(first, block)| block.entries(*first));
+        behind(entries, |entry| entry.id < start).take_while(move |entry| entry.id <= end)
     }
 
     /// The same entries, the last one first.
@@ -179,11 +184,8 @@ impl Stream {
         start: StreamId,
         end: StreamId,
     ) -> impl Iterator<Item = Entry<'_>> + Clone + use<'_> {
-        self.blocks_of(start, end)
-            .rev()
-            .flat_map(|(first, block)| block.entries_back(*first))
-            .skip_while(move |entry| entry.id > end)
-            .take_while(move |entry| entry.id >= start)
+        let entries = self.blocks_of(start, end).rev().flat_map(|(first, block)| block.entries_back(*first));
+        behind(entries, |entry| entry.id > end).take_while(move |entry| entry.id >= start)
     }
 
     /// The blocks that may hold entries of a range.
