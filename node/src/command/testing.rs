@@ -110,6 +110,18 @@ impl Bench {
 
     /// Runs a command and checks that the replica follows.
     pub fn run(&mut self, arguments: &[&[u8]]) -> Vec<u8> {
+        let reply = self.run_unchecked(arguments);
+        self.check();
+        reply
+    }
+
+    /// Runs commands of words, and checks that only behind the last: it takes as long as there is data.
+    pub fn fill(&mut self, lines: impl Iterator<Item = String>) {
+        lines.for_each(|line| drop(self.run_unchecked(&Vec::from_iter(line.split(' ').map(str::as_bytes)))));
+        self.check();
+    }
+
+    fn run_unchecked(&mut self, arguments: &[&[u8]]) -> Vec<u8> {
         let mut buffer = Vec::new();
         let mut ranges = Vec::new();
         for argument in arguments {
@@ -165,6 +177,10 @@ impl Bench {
             assert_eq!(effect.key().map(|key| self.replica.hash_position(key)), position);
             self.replica.apply(&effect, &Source::none(), &mut Garbage::default());
         }
+        out.into_bytes().to_vec()
+    }
+
+    fn check(&self) {
         self.keyspace.check();
         self.replica.check();
         let state = |keyspace: &Keyspace| -> Vec<_> {
@@ -173,7 +189,6 @@ impl Bench {
         };
         assert_eq!(state(&self.keyspace), state(&self.replica), "the replica follows");
         assert!(members(&self.keyspace).eq(members(&self.replica)), "members are drawn by their order");
-        out.into_bytes().to_vec()
     }
 
     /// Runs a command of words; the answer with `|` for line ends.

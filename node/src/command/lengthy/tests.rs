@@ -269,10 +269,7 @@ fn few_changes_are_lengthy_while_a_copy_shares_the_collection() {
 #[test]
 fn bytes_that_are_freed_or_compared_count() {
     let (mut bench, item) = (bench(), "v".repeat(4000));
-    for id in 1..5000 {
-        bench.words(&format!("rpush l {item}"));
-        bench.words(&format!("xadd x {id} f {item}"));
-    }
+    bench.fill((1..5000).flat_map(|id| [format!("rpush l {item}"), format!("xadd x {id} f {item}")]));
     assert_pairs(
         &bench,
         &[
