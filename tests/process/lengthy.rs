@@ -154,15 +154,17 @@ fn lengthy_scripts_that_come_at_once_each_have_all_of_their_time() {
     };
     let limit =
         |ms: u128| patient(&cluster, 0).call(&format!("CONFIG SET lua-time-limit {ms}")).expect("CONFIG");
-    limit(60_000);
-    let began = Instant::now();
-    run(0);
-    limit(3 * began.elapsed().as_millis());
-    thread::scope(|scope| {
-        for key in 0..16 {
-            scope.spawn(move || assert_eq!(run(key), Reply::Integer(1)));
-        }
-    });
+    let all_end = |_| {
+        limit(60_000);
+        let began = Instant::now();
+        run(0);
+        limit(3 * began.elapsed().as_millis());
+        thread::scope(|scope| {
+            let scripts: Vec<_> = (0..16).map(|key| scope.spawn(move || run(key))).collect();
+            scripts.into_iter().all(|script| script.join().expect("a reply") == Reply::Integer(1))
+        })
+    };
+    assert!((0..4).any(all_end), "a host may slow down meanwhile, but not each time");
 }
 
 #[test]

@@ -377,6 +377,7 @@ fn full(policy: &str, more: &[&str]) -> (Cluster, Connection) {
 
 #[test]
 fn a_large_value_finds_room_among_small_ones_while_others_write() {
+    let _alone = alone();
     for (policy, more) in [("allkeys-lru", &[][..]), ("volatile-ttl", &["EX", "10000"])] {
         let (cluster, mut client) = full(policy, more);
         let longest = while_others_write(&cluster, more, || {
@@ -394,6 +395,7 @@ fn a_large_value_finds_room_among_small_ones_while_others_write() {
 
 #[test]
 fn writes_go_on_when_much_is_too_much_at_once() {
+    let _alone = alone();
     let (cluster, mut client) = full("allkeys-lru", &[]);
     let longest = while_others_write(&cluster, &[], || {
         assert_eq!(client.call("SETRANGE large 8000000 x").expect("SETRANGE").integer(), Some(8_000_001));
@@ -406,6 +408,7 @@ fn writes_go_on_when_much_is_too_much_at_once() {
 
 #[test]
 fn what_cannot_find_room_is_refused_soon_though_others_do() {
+    let _alone = alone();
     let cluster = Cluster::start(1);
     let mut client = cluster.client(0);
     // Up to 4 MiB of it go to what the node comes to need after its start.

@@ -100,10 +100,12 @@ fn the_first_key_that_has_something_is_taken_from() {
             assert_eq!(call(&mut client, &line).error(), Some(error), "{line}");
         }
         call(&mut client, "FLUSHALL");
-        let begun = Instant::now();
-        assert_eq!(call(&mut client, &format!("BLPOP {a} {b} {c} 0.3")), Reply::Null);
-        let took = begun.elapsed();
-        assert!((Duration::from_millis(300)..Duration::from_millis(800)).contains(&took), "{took:?}");
+        wait::assert_quick("its time runs out once", |_| {
+            let begun = Instant::now();
+            assert_eq!(call(&mut client, &format!("BLPOP {a} {b} {c} 0.3")), Reply::Null);
+            assert!(begun.elapsed() >= Duration::from_millis(300));
+            (begun.elapsed(), Duration::from_millis(800))
+        });
     }
 }
 

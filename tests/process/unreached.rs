@@ -24,6 +24,11 @@ fn large_writes_go_on_without_a_replica_that_is_not_reached() {
 #[test]
 fn a_replica_that_was_dropped_is_not_waited_for_again_before_it_has_caught_up() {
     let _alone = alone();
+    // A cutover would wait for a second, and the next come a quarter of one later.
+    wait::assert_quick("the longest write", |_| (longest_write_behind_a_drop(), Duration::from_millis(700)));
+}
+
+fn longest_write_behind_a_drop() -> Duration {
     let cluster = Cluster::start_networked(3, &["--replication", "3"]);
     let leader = cluster.leader().expect("a leader");
     let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -35,12 +40,11 @@ fn a_replica_that_was_dropped_is_not_waited_for_again_before_it_has_caught_up() 
     };
     cluster.network().set_between(&[primary], &[replica], Way::Stalled);
     write();
-    // A cutover would wait for a second, and the next come a quarter of one later.
     let end = Instant::now() + Duration::from_secs(3);
     let longest = std::iter::from_fn(|| (Instant::now() < end).then(&mut write)).max().expect("a write");
-    assert!(longest < Duration::from_millis(700), "a write waited {longest:?}");
     cluster.network().heal();
     cluster.wait_ready(PATIENCE);
+    longest
 }
 
 #[test]

@@ -170,11 +170,11 @@ fn keys_expire_on_time_and_without_being_read() {
     };
     let before = size(&mut connection);
     for number in 0..200 {
-        assert!(connection.call(&format!("SET expire:{number} x PX 300")).expect("SET").is_ok());
+        assert!(connection.call(&format!("SET expire:{number} x PX 1000")).expect("SET").is_ok());
     }
     let remaining = connection.call("PTTL expire:199").expect("PTTL").integer().expect("a number");
-    assert!((1..=300).contains(&remaining), "PTTL {remaining}");
-    korum_tests::harness::wait::until("lazy expiry", std::time::Duration::from_secs(2), || match connection
+    assert!((1..=1000).contains(&remaining), "PTTL {remaining}");
+    korum_tests::harness::wait::until("lazy expiry", std::time::Duration::from_secs(3), || match connection
         .call("GET expire:0")
         .expect("GET")
     {

@@ -83,7 +83,7 @@ fn who_has_read_a_key_hears_once_that_it_changed() {
     ask(&mut other, "FLUSHALL");
     assert_eq!(client.reply().expect("a push"), all_outdated());
     // What ends by itself has changed too.
-    ask(&mut other, "SET short x PX 100");
+    ask(&mut other, "SET short x PX 1000");
     ask(&mut client, "GET short");
     assert_eq!(client.reply().expect("a push"), outdated(&["short"]));
     ask(&mut client, "GET b");

@@ -2,6 +2,7 @@
 
 use korum_tests::harness::resp::{Connection, Reply, encode};
 use korum_tests::harness::server::Server;
+use korum_tests::harness::wait;
 
 /// Sends lines on a new connection; the bytes that come back, with `|` for line ends.
 fn exchange(server: &Server, lines: &[&str]) -> String {
@@ -155,8 +156,12 @@ fn a_watched_key_that_changed_stops_the_transaction() {
 fn a_watched_key_that_expires_stops_the_transaction() {
     let server = Server::start();
     let mut client = server.connect();
-    ask(&mut client, "SET {e}a 1 PX 60");
-    ask(&mut client, "WATCH {e}a");
+    wait::so("it is watched while it lives", || {
+        let [.., exists] =
+            ["UNWATCH", "SET {e}a 1 PX 60", "WATCH {e}a", "EXISTS {e}a"].map(|line| ask(&mut client, line));
+        exists == Reply::Integer(1)
+    });
+    // To ask whether it is gone would remove it.
     std::thread::sleep(std::time::Duration::from_millis(90));
     ask(&mut client, "MULTI");
     ask(&mut client, "SET {e}b 1");

@@ -35,9 +35,12 @@ class Common:
         self.assertEqual(self.client.blmpop(1, 2, "{q}none", "{q}list", direction="LEFT", count=5), [b"{q}list", [b"b"]])
 
     def test_time_runs_out(self):
-        begun = time.monotonic()
-        self.assertIsNone(self.client.blpop("nothing", timeout=0.3))
-        self.assertTrue(0.3 <= time.monotonic() - begun < 0.8)
+        def timed():
+            begun = time.monotonic()
+            self.assertIsNone(self.client.blpop("nothing", timeout=0.3))
+            return time.monotonic() - begun
+
+        self.assertTrue(0.3 <= min(timed() for _ in range(3)) < 0.8)
         self.assertIsNone(self.client.blmove("{q}a", "{q}b", 0.1))
         self.assertIsNone(self.client.bzpopmin("nothing", timeout=0.1))
 

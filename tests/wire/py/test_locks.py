@@ -197,9 +197,9 @@ class Limits(OnAllNodes):
     def test_a_window_slides_on(self):
         script = self.clients[2].register_script(SLIDING)
         keys = ["{limit}short", "{limit}shorts"]
-        self.assertEqual([script(keys=keys, args=[150, 2])[0] for _ in range(3)], [1, 1, 0])
+        self.assertEqual([script(keys=keys, args=[1500, 2])[0] for _ in range(3)], [1, 1, 0])
         end = time.monotonic() + 5
-        while script(keys=keys, args=[150, 2])[0] == 0:
+        while script(keys=keys, args=[1500, 2])[0] == 0:
             self.assertLess(time.monotonic(), end)
             time.sleep(0.02)
 

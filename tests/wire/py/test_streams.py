@@ -37,10 +37,12 @@ class Streams(unittest.TestCase):
                 answers.append(answer)
 
         threads = [threading.Thread(target=wait, args=(number,)) for number in range(count)]
-        for thread in threads:
+        end = time.monotonic() + 10
+        for before, thread in enumerate(threads):
             thread.start()
-            time.sleep(0.1)  # they come one after the other
-        time.sleep(0.2)
+            while self.client.info("clients")["blocked_clients"] <= before:
+                self.assertLess(time.monotonic(), end)
+            time.sleep(0.1)  # its way to the primary, which no command shows
         return answers, threads
 
     def test_a_group_shares_work_and_takes_over_what_was_left(self):
