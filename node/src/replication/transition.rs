@@ -57,16 +57,14 @@ pub fn transition(
         partition.keyspace.keep_parts(|_| false);
     }
     if !me.is_in(view) {
-        partition.role = Role::Absent;
-        return None;
+        return stand_aside(partition);
     }
     let me = me.node;
     if row.primary == Some(me) {
         return become_primary(partition, id, me, view, has_gap, links);
     }
     let Some(primary) = row.primary else {
-        partition.role = Role::Absent;
-        return None;
+        return stand_aside(partition);
     };
     if row.holders.contains(&me) {
         partition.role = Role::Replica { primary, era: row.era };
@@ -75,18 +73,24 @@ pub fn transition(
     if !row.replica_set.contains(&me) {
         return Some(discard(partition));
     }
-    // What a member of the replica set still has may spare it a stream; two contents are one too many.
-    let mut garbage = Garbage::default();
-    if partition.follows(primary, row.era) {
-        if matches!(partition.role, Role::Replica { .. }) && partition.keyspace.is_staging() {
-            partition.keyspace.adopt_staged(&mut garbage);
-            partition.history.forget();
-        }
-        partition.role = Role::Target { primary, era: row.era };
-    } else {
-        partition.keyspace.drop_unfinished(&mut garbage);
-        partition.role = Role::Absent;
+    if !partition.follows(primary, row.era) {
+        return stand_aside(partition);
     }
+    // Two contents are one too many for a copy that nobody counts on.
+    let mut garbage = Garbage::default();
+    if matches!(partition.role, Role::Replica { .. }) && partition.keyspace.is_staging() {
+        partition.keyspace.adopt_staged(&mut garbage);
+        partition.history.forget();
+    }
+    partition.role = Role::Target { primary, era: row.era };
+    Some(garbage).filter(|garbage| !garbage.is_empty())
+}
+
+/// It follows nobody. What it still has may spare it a stream.
+fn stand_aside(partition: &mut Partition) -> Option<Garbage> {
+    let mut garbage = Garbage::default();
+    partition.keyspace.drop_unfinished(&mut garbage);
+    partition.role = Role::Absent;
     Some(garbage).filter(|garbage| !garbage.is_empty())
 }
 

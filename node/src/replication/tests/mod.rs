@@ -2,9 +2,10 @@
 //! overfull nodes and maps that are passed over. Checks I2 at every step, and that everything comes to rest.
 //!
 //! Reading order: what there is (`world`), what it says (`traffic`) and does (`commands`, `moves`), how it changes
-//! (`maps`, `membership`).
+//! (`maps`, `membership`). Beside the schedules: single cases (`holder`).
 
 mod commands;
+mod holder;
 mod maps;
 mod membership;
 mod moves;
