@@ -4,8 +4,8 @@ use korum_protocol::resp::{Args, ProtocolVersion};
 
 use proptest::prelude::*;
 
-use crate::command::Names;
 use crate::command::testing::{Bench, NOW_MS};
+use crate::command::{Allowance, Names};
 
 const WRONG: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value|";
 const INVALID: &str = "-ERR Invalid stream ID specified as stream command argument|";
@@ -397,4 +397,13 @@ fn an_id_that_is_claimed_twice_is_met_as_the_first_time_left_it() {
         ("xclaim s g a 5 1 1 force idle 5", "*2|*2|$3|1-0|*2|$1|f|$1|v|*2|$3|1-0|*2|$1|f|$1|v|"),
         ("xpending s g - + 1", "*1|*4|$3|1-0|$1|a|:5|:3|"),
     ]);
+}
+
+#[test]
+fn an_answer_that_is_as_long_as_allowed_takes_no_more_streams() {
+    let mut bench = Bench::new();
+    bench.words(&format!("xadd s 1 f {}", "v".repeat(600)));
+    assert!(bench.words("xread streams s s s 0 0 0").starts_with("*3|"));
+    bench.allowance = Allowance::new(1000, 0);
+    assert!(bench.words("xread streams s s s 0 0 0").starts_with("*2|"));
 }
