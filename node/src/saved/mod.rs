@@ -17,11 +17,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
+use korum_protocol::records::RecordError;
 
 use crate::executor::{blocking, lock};
 use crate::node::Node;
 use crate::store::Store;
-use copies::{Author, Reading, SaveError, Volume};
+use copies::{Author, ReadError, Reading, SaveError, Volume};
 
 /// The file, in the data directory.
 const FILE: &str = "copies";
@@ -144,12 +145,25 @@ pub struct Recalled {
     pub store: Store,
 }
 
+/// Why a file is not taken up.
+#[derive(Debug, thiserror::Error)]
+enum Unused {
+    #[error("too many starts ended while they read it")]
+    TooManyStarts,
+    #[error("it is another node's")]
+    Foreign,
+    #[error("it is of run {0}, and this is run {1}")]
+    NotEarlier(Incarnation, Incarnation),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
 /// Takes up what the run before `run` of `node` has left in its data directory, if anything. What is of use stays there
 /// until [`forget`], so that a start that fails loses nothing; all else is removed. `second` is now, in Unix seconds.
 /// Blocks on the disk.
 ///
 /// # Errors
-/// When the file cannot be opened: it may be all that there is, so whoever looks after the node has to decide.
+/// When the file cannot be opened or read: it may be all that there is, so whoever looks after the node has to decide.
 pub fn recall(
     dir: &Path,
     node: NodeId,
@@ -161,13 +175,9 @@ pub fn recall(
     let (path, attempts) = (dir.join(FILE), dir.join(ATTEMPTS));
     let read = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => {
-            let why =
-                format!("{} cannot be read; let this user read it, or remove it: {error}", path.display());
-            return Err(io::Error::new(error.kind(), why));
-        }
+        Err(error) => return Err(unreadable(&path, &error)),
         Ok(_) if fs::metadata(&attempts).is_ok_and(|it| it.len() >= ATTEMPTS_MAX) => {
-            Err("too many starts ended while they read it".to_owned())
+            Err(Unused::TooManyStarts)
         }
         Ok(file) => {
             OpenOptions::new().create(true).append(true).open(&attempts)?.write_all(b".")?;
@@ -183,6 +193,7 @@ pub fn recall(
             tracing::info!(partitions, keys, bytes, "took up the copies of the last run");
             Ok(Some(recalled))
         }
+        Err(Unused::Read(ReadError::Record(RecordError::Io(error)))) => Err(unreadable(&path, &error)),
         Err(why) => {
             tracing::warn!(%why, "what the last run left is of no use: its copies are made anew");
             if let Err(error) = forget(dir) {
@@ -191,6 +202,14 @@ pub fn recall(
             Ok(None)
         }
     }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> io::Error {
+    let why = format!(
+        "{} cannot be read; let this user read it and start again, or remove it: {error}",
+        path.display()
+    );
+    io::Error::new(error.kind(), why)
 }
 
 /// This start is told to end, perhaps while it reads what the last run left: that is not the file's fault.
@@ -216,17 +235,17 @@ fn read(
     run: Incarnation,
     backlog_bytes: usize,
     second: u32,
-) -> Result<(Recalled, Volume), String> {
-    let reading = Reading::begin(BufReader::with_capacity(BUFFER_BYTES, file)).map_err(|e| e.to_string())?;
+) -> Result<(Recalled, Volume), Unused> {
+    let reading = Reading::begin(BufReader::with_capacity(BUFFER_BYTES, file))?;
     let author = *reading.author();
     if author.node != node {
-        return Err("it is another node's".to_owned());
+        return Err(Unused::Foreign);
     }
     if author.run >= run {
-        return Err(format!("it is of run {}, and this is run {run}", author.run));
+        return Err(Unused::NotEarlier(author.run, run));
     }
     let store = Store::new(author.partitions, author.seed, backlog_bytes);
-    let volume = reading.load(&store, second).map_err(|error| error.to_string())?;
+    let volume = reading.load(&store, second)?;
     Ok((Recalled { author, store }, volume))
 }
 

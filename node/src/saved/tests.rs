@@ -169,3 +169,14 @@ fn a_file_that_ends_each_start_is_given_up() {
     fs::write(dir.path().join(ATTEMPTS), b"...").unwrap();
     assert!(recall().is_none() && fs::read_dir(dir.path()).unwrap().count() == 0);
 }
+
+#[test]
+fn an_error_of_the_disk_ends_each_start_and_leaves_the_file() {
+    let dir = tempfile::tempdir().unwrap();
+    // A directory can be opened, and not read.
+    std::os::unix::fs::symlink(dir.path(), dir.path().join(FILE)).unwrap();
+    for _ in 0..=ATTEMPTS_MAX {
+        assert!(recall(dir.path(), NODE, Incarnation(9), 0, 0).is_err());
+    }
+    assert!(dir.path().join(FILE).exists());
+}
