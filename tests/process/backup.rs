@@ -236,3 +236,15 @@ fn large_collections_come_back_under_a_limit_that_has_little_room_beside_them() 
     assert_done(&korum(&cluster, &["restore", "--replace"], &backup));
     assert!(answers(&mut client, &reads) == expected, "without transactions they go whole");
 }
+
+#[test]
+fn a_cluster_that_lacks_a_database_of_the_backup_is_left_as_it_is() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let source = Cluster::start_with(1, &["--partitions", "64"]);
+    answers(&mut source.client(0), &["SELECT 9", "SET key theirs"]);
+    assert_done(&korum(&source, &["backup"], directory.path()));
+    let target = Cluster::start_with(1, &["--databases", "4"]);
+    answers(&mut target.client(0), &["SET key ours"]);
+    assert_eq!(korum(&target, &["restore", "--replace"], directory.path()).status.code(), Some(4));
+    assert_eq!(answers(&mut target.client(0), &["GET key"]), [Reply::from("ours")]);
+}

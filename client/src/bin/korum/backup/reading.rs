@@ -61,16 +61,18 @@ fn damage(path: &Path, error: &RecordError) -> Failure {
     Failure::File(format!("{}: {error}", path.display()))
 }
 
-/// Reads all files, so that damage is found before anything is written.
+/// Reads all files, so that damage is found before anything is written. Returns the highest database in them.
 ///
 /// # Errors
 /// When one is missing or damaged, or has not as many keys as the summary says.
-pub fn check(directory: &Path, summary: &Summary, progress: &Progress) -> Result<(), Failure> {
+pub fn check(directory: &Path, summary: &Summary, progress: &Progress) -> Result<u8, Failure> {
+    let mut highest = 0;
     for (name, wanted) in &summary.files {
         let path = directory.join(name);
         let (mut reading, mut found) = (Reading::open(&path)?, 0);
         while let Some(record) = block_in_place(|| reading.next())? {
             if let Record::Entries(entries) = record {
+                highest = entries.iter().map(|entry| entry.database).fold(highest, u8::max);
                 found += entries.len() as u64;
                 progress.step(entries.len() as u64, entries.iter().map(Entry::bytes).sum());
             }
@@ -80,7 +82,7 @@ pub fn check(directory: &Path, summary: &Summary, progress: &Progress) -> Result
             return Err(Failure::File(text));
         }
     }
-    Ok(())
+    Ok(highest)
 }
 
 #[cfg(test)]
@@ -97,7 +99,7 @@ mod tests {
         fs::create_dir_all(&directory).expect("a directory");
         let path = directory.join("keys-0.korum");
         let mut record = Vec::new();
-        let entry = Entry { database: 0, deadline_ms: 0, name: "n".into(), payload: "p".into() };
+        let entry = Entry { database: 9, deadline_ms: 0, name: "n".into(), payload: "p".into() };
         entry.encode(&mut record);
         let mut records = RecordWriter::begin(Vec::new()).expect("memory");
         records.write(ENTRIES, &[&record]).expect("memory");
@@ -109,7 +111,7 @@ mod tests {
             let summary = Summary { files, began: 0, ended: 0, keys, bytes: 0, blurred: 0 };
             check(&directory, &summary, &Progress::default()).map_err(|failure| failure.exit_code())
         };
-        assert_eq!(outcome(&whole, 2), Ok(()));
+        assert_eq!(outcome(&whole, 2), Ok(9));
         assert_eq!(outcome(&whole, 3), Err(6), "a key is missing");
         assert_eq!(outcome(&whole[..whole.len() - 1], 2), Err(6), "cut off");
         let mut flipped = whole;

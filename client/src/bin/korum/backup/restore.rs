@@ -46,10 +46,15 @@ pub async fn run(
     let summary = read_summary(directory)?;
     let checked = Arc::new(Progress::default());
     let shown = checked.show("checked", Some(summary.keys), None);
-    let is_whole = reading::check(directory, &summary, &checked);
+    let highest = reading::check(directory, &summary, &checked);
     progress::end(&shown);
-    is_whole?;
+    let highest = highest?.to_string();
     let mut cluster = Cluster::open(access).await?;
+    // Behind a `SELECT` that is refused, the rest of a pipeline would run in another database.
+    let chosen = cluster.door.call(&["SELECT", &highest]).await;
+    chosen.map_err(|failure| {
+        failure.with(&format!("; the backup needs database {highest}, and nothing was written"))
+    })?;
     if !replace && holds_keys(&mut cluster.door).await? {
         return Err(Failure::Refused(
             "the cluster holds keys; with --replace those of the backup take the place of keys of the same name, and \
