@@ -223,7 +223,8 @@ class Import(unittest.TestCase):
             self.assertIn("the source ends in the middle, at byte", told["stopped"]["why"])
             self.assertGreater(told["cluster"]["written"], 0)
 
-    def test_a_large_key_that_is_evicted_half_way_is_refused_and_leaves_nothing(self):
+    def tight(self):
+        """A single node with a memory limit, to which imports go from now on."""
         directory = tempfile.mkdtemp(prefix="korum-test-")
         self.addCleanup(shutil.rmtree, directory, ignore_errors=True)
         tight = Cluster(directory)
@@ -232,6 +233,27 @@ class Import(unittest.TestCase):
         tight.start(1, ["--maxmemory", "128mb", "--maxmemory-policy", "allkeys-lru"])
         tight.wait_ready(60, expected=1)
         self.port = tight.nodes[0].port
+        return tight
+
+    def test_a_node_that_comes_back_empty_ends_it(self):
+        tight = self.tight()
+        node = tight.nodes[0]
+        with redis() as (source, _):
+            fill(source, [("SET", "key", 1)])
+
+            def crash():
+                eventually(30, lambda: self.assertEqual(node.call("EXISTS", "key"), 1))
+                os.kill(node.pid, signal.SIGKILL)
+                process.end(node.pid, node.started)
+                tight.launch(node, [])
+
+            crashing = threading.Thread(target=crash)
+            crashing.start()
+            self.addCleanup(crashing.join)
+            self.assertTrue(self.run_import(f"redis://127.0.0.1:{source}", "--follow", code=1)["lost"])
+
+    def test_a_large_key_that_is_evicted_half_way_is_refused_and_leaves_nothing(self):
+        tight = self.tight()
         with redis() as (source, saved), Connection(source, timeout=60) as theirs:
             value_of_field = random.Random(4).randbytes(50_000)  # not to be compressed: what is short in the file goes whole
             for number in range(3000):

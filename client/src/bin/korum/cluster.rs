@@ -30,6 +30,17 @@ pub struct Cluster {
     pub view: View,
 }
 
+/// Why keys may be missing though every request was answered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Loss {
+    /// All copies of some were gone.
+    #[error("the cluster has lost partitions meanwhile")]
+    Partitions,
+    /// It cannot be asked.
+    #[error("no node tells whether partitions were lost meanwhile")]
+    Unknown,
+}
+
 impl Cluster {
     /// Finds the cluster through the first address that answers.
     ///
@@ -46,20 +57,29 @@ impl Cluster {
     /// # Errors
     /// `Unavailable` when no node that is known answers.
     pub async fn refresh(&mut self) -> Result<(), Failure> {
-        let view = match map(&mut self.door).await {
-            Ok(view) => view,
-            Err(_) => {
-                let mut access = self.access.clone();
-                access.nodes.extend(self.view.map.nodes.values().filter(|node| node.is_up()).map(address));
-                self.door = open_door(&access).await?;
-                map(&mut self.door).await?
-            }
-        };
+        let view = self.look_again().await?;
         // A node that was cut off may know less than the one before.
         if view.map.epoch >= self.view.map.epoch {
             self.view = view;
         }
         Ok(())
+    }
+
+    async fn look_again(&mut self) -> Result<View, Failure> {
+        if let Ok(view) = map(&mut self.door).await {
+            return Ok(view);
+        }
+        let mut access = self.access.clone();
+        access.nodes.extend(self.view.map.nodes.values().filter(|node| node.is_up()).map(address));
+        self.door = open_door(&access).await?;
+        map(&mut self.door).await
+    }
+
+    /// What it has lost since the map that is held here. A node that comes back empty answers as if nothing had happened.
+    pub async fn loss(&mut self) -> Option<Loss> {
+        let Ok(now) = self.look_again().await else { return Some(Loss::Unknown) };
+        let (then, now) = (&self.view.map, &now.map);
+        (now.cluster_id != then.cluster_id || now.lost_total > then.lost_total).then_some(Loss::Partitions)
     }
 
     /// Asks every node that is up, all at once, and returns the answers of those that gave one.

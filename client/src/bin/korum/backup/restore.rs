@@ -95,8 +95,12 @@ pub async fn run(
         text +=
             &format!(" {} keys went again, since memory is short: raise maxmemory.", units::count(evicted));
     }
-    let json = json!({"keys": keys, "evicted": evicted});
-    Ok(Answer::yes_if(evicted == 0, reader.paper.prose(&text), json))
+    let loss = cluster.loss().await;
+    if let Some(loss) = loss {
+        text += &format!(" Keys may be missing, since {loss}: say it again with --replace.");
+    }
+    let json = json!({"keys": keys, "evicted": evicted, "lost": loss.is_some()});
+    Ok(Answer::yes_if(evicted == 0 && loss.is_none(), reader.paper.prose(&text), json))
 }
 
 fn read_summary(directory: &Path) -> Result<Summary, Failure> {

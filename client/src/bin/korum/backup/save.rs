@@ -20,7 +20,7 @@ use super::progress::{self, Progress};
 use super::{AT_A_TIME, ENTRIES, FUNCTIONS, PAUSE, SUMMARY, Summary, TRIES, is_passing, of_file};
 use crate::answer::{Answer, Reader};
 use crate::args::Access;
-use crate::cluster::{Cluster, address};
+use crate::cluster::{Cluster, Loss, address};
 use crate::failure::Failure;
 use crate::node::Node;
 use crate::units;
@@ -97,10 +97,10 @@ pub async fn run(access: &Access, directory: &Path, reader: Reader) -> Result<An
         blurred: work.blurred.load(Relaxed),
     };
     finish(directory, &summary)?;
-    Ok(answer(directory, &summary, reader))
+    Ok(answer(directory, &summary, cluster.loss().await, reader))
 }
 
-fn answer(directory: &Path, summary: &Summary, reader: Reader) -> Answer {
+fn answer(directory: &Path, summary: &Summary, loss: Option<Loss>, reader: Reader) -> Answer {
     let Summary { keys, bytes, blurred, began, ended, .. } = summary;
     let mut text = format!(
         "{} keys with {} are in {}. Users, passwords and settings are not.",
@@ -114,8 +114,12 @@ fn answer(directory: &Path, summary: &Summary, reader: Reader) -> Answer {
             units::several(*blurred as usize, "partition")
         );
     }
-    let json = json!({"keys": keys, "bytes": bytes, "blurred": blurred, "seconds": ended - began});
-    Answer::yes(reader.paper.prose(&text), json)
+    if let Some(loss) = loss {
+        text += &format!(" Keys may be missing, since {loss}: keep the backup before this one.");
+    }
+    let (seconds, lost) = (ended.saturating_sub(*began), loss.is_some());
+    let json = json!({"keys": keys, "bytes": bytes, "blurred": blurred, "seconds": seconds, "lost": lost});
+    Answer::yes_if(!lost, reader.paper.prose(&text), json)
 }
 
 /// An empty directory that nobody else may read: it will have what clients wrote.

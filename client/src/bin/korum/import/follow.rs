@@ -24,6 +24,7 @@ use super::changes::Changes;
 use super::inventory::{Inventory, shown};
 use super::progress::{Progress, Size};
 use super::server::Server;
+use crate::cluster::Loss;
 use crate::units::{bytes, count};
 use crate::write::{Life, Stopped, Write, Writer};
 
@@ -210,6 +211,9 @@ pub async fn run(server: &mut Server, writer: &mut Writer, options: &Options) ->
         }
         server.acknowledge(taken as u64).await?;
         if asked.elapsed() >= TELL_EVERY {
+            if writer.loss().await == Some(Loss::Partitions) {
+                return Err(Stopped("changes do not bring back what is lost".to_owned()));
+            }
             // This also keeps the connection open at servers that close idle ones.
             (position, asked) = (other.position().await?, Instant::now());
         }

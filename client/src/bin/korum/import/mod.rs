@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 
 use crate::answer::{Answer, Reader};
 use crate::args::Access;
+use crate::cluster::Loss;
 use crate::failure::Failure;
 use crate::paper::{Cell, Paint, Paper};
 use crate::units::{count, duration, several};
@@ -152,6 +153,7 @@ pub async fn run(access: &Access, options: &Options, reader: Reader) -> Result<A
         found,
         seconds: begin.elapsed().as_secs_f64(),
         evicted: if let Some(writer) = &writer { writer.evicted().await } else { 0 },
+        loss: if let Some(writer) = &mut writer { writer.loss().await } else { None },
         written: writer.map(|writer| writer.outcome),
         stopped: ended.err().map(|stopped| (stopped.0, stands_at)),
     };
@@ -166,6 +168,7 @@ struct Report {
     written: Option<Outcome>,
     /// Keys of the cluster that went meanwhile because memory was short.
     evicted: u64,
+    loss: Option<Loss>,
     /// Why it ended early, and the byte of a file from which it can go on.
     stopped: Option<(String, Option<u64>)>,
 }
@@ -199,8 +202,13 @@ impl Report {
                 format!("{} keys meanwhile, since memory is short: raise maxmemory", count(self.evicted));
             facts.push(("evicted", Cell::from(text).painted(Paint::Bad)));
         }
+        if let Some(loss) = self.loss {
+            let next = if loss == Loss::Unknown { "see `korum status`" } else { "import all of it again" };
+            facts.push(("lost", Cell::from(format!("{loss}: {next}")).painted(Paint::Bad)));
+        }
         if let Some((why, at)) = &self.stopped {
             let next = match at {
+                _ if self.loss == Some(Loss::Partitions) => String::new(),
                 Some(at) => format!("; what is written stays, and --from {at} goes on there"),
                 None if self.written.as_ref().is_some_and(|done| done.written > 0) => {
                     "; what is written stays".to_owned()
@@ -212,6 +220,7 @@ impl Report {
         text += &paper.facts(facts);
         let is_complete = self.stopped.is_none()
             && self.evicted == 0
+            && self.loss.is_none()
             && self.written.as_ref().is_none_or(|done| done.refused == 0);
         Answer::yes_if(is_complete, text, self.json(is_complete))
     }
@@ -228,6 +237,7 @@ impl Report {
             "found": self.found.json(),
             "cluster": written,
             "evicted": self.evicted,
+            "lost": self.loss.is_some(),
             "stopped": self.stopped.as_ref().map(|(why, at)| json!({"why": why, "from": at})),
         })
     }
@@ -260,7 +270,14 @@ mod tests {
     fn names_of_refused_keys_do_nothing_to_a_terminal() {
         let reasons = vec![("a\x1b[2J".to_owned(), "ERR \x07".to_owned())];
         let written = Some(Outcome { refused: 1, reasons, ..Outcome::default() });
-        let report = Report { found: Inventory::default(), seconds: 1.0, written, evicted: 0, stopped: None };
+        let report = Report {
+            found: Inventory::default(),
+            seconds: 1.0,
+            written,
+            evicted: 0,
+            loss: None,
+            stopped: None,
+        };
         let answer = report.answer(Paper::plain(100));
         assert!(answer.text.contains("1: a·[2J (ERR ·)"), "{}", answer.text);
         assert_eq!(answer.json["cluster"]["reasons"][0]["key"], "a\x1b[2J");
@@ -273,6 +290,7 @@ mod tests {
             seconds: 2.0,
             written: Some(Outcome { written: 1_000, ..Outcome::default() }),
             evicted: 0,
+            loss: None,
             stopped: Some(("no node answers".to_owned(), Some(4_711))),
         };
         let answer = report.answer(Paper::plain(100));

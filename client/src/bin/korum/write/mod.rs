@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 pub use self::large::{Large, Whole};
 use crate::args::Access;
-use crate::cluster::{Cluster, address};
+use crate::cluster::{Cluster, Loss, address};
 use crate::failure::Failure;
 
 /// Keys of a batch: the cost of a round trip is shared by so many.
@@ -225,6 +225,11 @@ impl Writer {
     /// Keys of the cluster that went since it was found, because memory was short.
     pub async fn evicted(&self) -> u64 {
         self.cluster.evicted().await.saturating_sub(self.evicted_before)
+    }
+
+    /// What the cluster has lost since it was found.
+    pub async fn loss(&mut self) -> Option<Loss> {
+        self.cluster.loss().await
     }
 
     async fn open(&mut self, number: u8) -> Result<&mut (Client, Batch), Stopped> {
