@@ -15,7 +15,7 @@ use super::progress::Progress;
 use super::server::Server;
 use super::source::Source;
 use super::{Options, follow};
-use crate::write::{Large, Life, Stopped, Write, Writer, now_ms};
+use crate::write::{Clock, Large, Life, Stopped, Write, Writer};
 
 /// A collection that takes more in the source goes in pieces under any memory limit, bytes. One that goes whole holds up its
 /// partition for some tens of milliseconds.
@@ -43,6 +43,7 @@ pub struct Load<'a> {
     options: &'a Options,
     writer: Option<&'a mut Writer>,
     progress: Progress,
+    clock: Clock,
     reader: Reader,
     value: Option<Value>,
     is_file: bool,
@@ -59,6 +60,7 @@ impl<'a> Load<'a> {
     pub fn new(options: &'a Options, writer: Option<&'a mut Writer>, progress: Progress) -> Self {
         Self {
             options,
+            clock: writer.as_ref().map_or_else(Clock::local, |writer| writer.clock),
             writer,
             progress,
             reader: Reader::new(),
@@ -172,7 +174,7 @@ impl<'a> Load<'a> {
         // Copied: a part of the input would keep all of it in memory until the key is written.
         key.name = Bytes::copy_from_slice(&key.name);
         let is_wanted = self.options.wants(&key);
-        let is_over = key.deadline_ms.is_some_and(|deadline| deadline <= now_ms());
+        let is_over = key.deadline_ms.is_some_and(|deadline| deadline <= self.clock.now_ms());
         self.found.expired += u64::from(is_wanted && is_over);
         let is_written = is_wanted && !is_over && self.writer.is_some() && key.form.kind() != Kind::Module;
         let fate = if is_written { Fate::Whole(vec![key.form.code()]) } else { Fate::Passed };

@@ -14,7 +14,7 @@ use korum_protocol::rdb::walk::Walk;
 use tokio::time::{sleep, timeout};
 
 use super::pieces::{Piece, Pieces};
-use super::{GIVE_UP, PAUSE, Stopped, Verdict, Writer, judge, now_ms, repeat};
+use super::{Clock, GIVE_UP, PAUSE, Stopped, Verdict, Writer, judge, repeat};
 use crate::cluster::Cluster;
 use crate::failure::Failure;
 
@@ -76,6 +76,7 @@ impl Whole {
 pub struct Large {
     key: Key,
     client: Client,
+    clock: Clock,
     pieces: Pieces,
     /// When the last item ends that was written, Unix ms; `None` before the first piece.
     until_ms: Option<u64>,
@@ -87,10 +88,15 @@ impl Writer {
     /// # Errors
     /// When the cluster takes nothing any more.
     pub async fn begin_large(&mut self, key: &Key) -> Result<Option<Large>, Stopped> {
-        let (keeps, number) = (self.keeps, self.number(key.database)?);
+        let (keeps, clock, number) = (self.keeps, self.clock, self.number(key.database)?);
         let (client, _) = self.open(number).await?;
-        let large =
-            Large { key: key.clone(), client: client.clone(), pieces: Pieces::new(key), until_ms: None };
+        let large = Large {
+            key: key.clone(),
+            client: client.clone(),
+            clock,
+            pieces: Pieces::new(key),
+            until_ms: None,
+        };
         if !keeps {
             return Ok(Some(large));
         }
@@ -145,7 +151,7 @@ impl Writer {
     pub async fn all_of_large(&mut self, key: &Key, bytes: &[u8]) -> Result<bool, Stopped> {
         let Ok(steps) = steps(key.form, bytes) else { return Ok(false) };
         let Some(mut large) = self.begin_large(key).await? else { return Ok(true) };
-        if key.deadline_ms.is_some_and(|deadline| deadline < now_ms()) {
+        if key.deadline_ms.is_some_and(|deadline| deadline < self.clock.now_ms()) {
             return Ok(repeat(&large.client, &Args::new().with(("DEL", &key.name))).await?.is_ok());
         }
         for (number, step) in (1..).zip(&steps) {
@@ -171,7 +177,7 @@ fn steps(form: Form, bytes: &[u8]) -> Result<Vec<&[u8]>, RdbError> {
 impl Large {
     /// The inner error is a refusal.
     async fn add(&mut self, bytes: &[u8], is_last: bool) -> Result<Result<(), String>, Stopped> {
-        let Self { key, client, pieces, until_ms } = self;
+        let Self { key, client, clock, pieces, until_ms } = self;
         let first = pieces.read(bytes);
         for made in [first].into_iter().chain(is_last.then(|| pieces.behind()).into_iter().flatten()) {
             let made = match made {
@@ -179,7 +185,7 @@ impl Large {
                 Err(error) => return Ok(Err(error.to_string())),
             };
             for piece in made {
-                if let Err(why) = add_piece(client, key, &piece, *until_ms).await? {
+                if let Err(why) = add_piece(client, *clock, key, &piece, *until_ms).await? {
                     return Ok(Err(why));
                 }
                 *until_ms = Some(piece.until_ms).max(*until_ms);
@@ -209,6 +215,7 @@ impl Large {
 /// All of it or nothing: if a part were executed and another part not, a repetition could not tell which.
 async fn add_piece(
     client: &Client,
+    clock: Clock,
     key: &Key,
     piece: &Piece,
     until_ms: Option<u64>,
@@ -217,9 +224,10 @@ async fn add_piece(
     let delete = until_ms.is_none().then(|| Args::new().with(("DEL", &key.name)));
     let until_ms = until_ms.unwrap_or(0);
     // A key that was evicted, and made anew by this piece, has no deadline that could be put off.
-    let ends = Args::new().with(("PEXPIRE", &key.name, UNFINISHED_MS)).with(lasts(until_ms).then_some("XX"));
+    let ends =
+        Args::new().with(("PEXPIRE", &key.name, UNFINISHED_MS)).with(lasts(clock, until_ms).then_some("XX"));
     let outcome_of = |reply: Reply| match reply.as_integer() {
-        Some(0) if lasts(until_ms.max(piece.until_ms)) => Err(WENT.to_owned()),
+        Some(0) if lasts(clock, until_ms.max(piece.until_ms)) => Err(WENT.to_owned()),
         _ => Ok(()),
     };
     loop {
@@ -265,8 +273,8 @@ async fn add_piece(
 }
 
 /// Has an item with this deadline to be there behind the next piece?
-fn lasts(until_ms: u64) -> bool {
-    Duration::from_millis(until_ms.saturating_sub(now_ms())) > ENDS_SOON
+fn lasts(clock: Clock, until_ms: u64) -> bool {
+    Duration::from_millis(until_ms.saturating_sub(clock.now_ms())) > ENDS_SOON
 }
 
 #[cfg(test)]

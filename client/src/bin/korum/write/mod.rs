@@ -3,20 +3,22 @@
 //! For: many writes under way and little memory: batches that travel together, repeated until their outcome is known,
 //! which does no harm, since every write is whole.
 //! Not here: what is written (`import`, `backup::restore`).
-//! Next: a `large` collection goes in `pieces`, and behind those of a stream its `groups`.
+//! Next: a `large` collection goes in `pieces`, and behind those of a stream its `groups`; the `clock` tells what has expired.
 
 mod large;
 mod pieces;
 mod groups;
+mod clock;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use korum_client::{Args, AttemptError, Client, ClientBuilder, Error, Reply};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+pub use self::clock::Clock;
 pub use self::large::{Large, Whole};
 use crate::args::Access;
 use crate::cluster::{Cluster, Loss, address};
@@ -182,6 +184,8 @@ pub struct Writer {
     stopped: Option<Stopped>,
     /// What the cluster takes at once.
     pub whole: Whole,
+    /// Its time.
+    pub clock: Clock,
     /// What became of all that came back.
     pub outcome: Outcome,
 }
@@ -201,6 +205,7 @@ impl Writer {
         let mut writer = Self {
             evicted_before: cluster.evicted().await,
             whole: Whole::of(&mut cluster).await,
+            clock: Clock::of(&mut cluster.door).await,
             cluster,
             builder,
             keeps,
@@ -355,11 +360,6 @@ impl Writer {
     pub fn refuse(&mut self, key: &[u8], why: String) {
         self.outcome.refuse(key, why);
     }
-}
-
-/// The time of this machine, Unix ms, for what has ended long ago; what is about to end the nodes decide.
-pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
 }
 
 /// What an answer means for a writer.
