@@ -363,6 +363,14 @@ class Import(unittest.TestCase):
             self.assertEqual((follower.returncode, json.loads(said)["complete"]), (0, True), errors)
             self.assertEqual(ours.call("DBSIZE"), 3002)
 
+    def test_a_large_key_that_is_asked_for_goes_in_pieces(self):
+        node, chance = self.tight().nodes[0], random.Random(6)
+        with redis("--rename-command", "PSYNC", "") as (source, _):
+            fill(source, [*(("RPUSH", "large", chance.randbytes(1000)) for _ in range(2000)), ("EXPIRE", "large", 9000)])
+            self.run_import(f"redis://127.0.0.1:{source}")
+            self.assert_same(source)
+        self.assertNotIn(b"cmdstat_restore", node.call("INFO", "commandstats"))
+
     def test_a_server_that_only_answers_questions(self):
         with redis() as (source, _):
             fill(source, [*small(random.Random(3)), ("ACL", "SETUSER", "reader", "on", ">se:cret", "~*", "+@all", "-psync")])

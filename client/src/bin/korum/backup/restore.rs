@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use korum_protocol::rdb::file::Key;
-use korum_protocol::rdb::payload;
 use korum_protocol::resp::decode::Reply;
 use serde_json::json;
 use tokio::sync::Mutex;
@@ -222,13 +221,7 @@ struct LargeValues {
 impl LargeValues {
     /// False for an entry that is to go whole; also if it was evicted half-way, for the deadline that it has meanwhile.
     async fn write(&self, entry: &Entry, door: &Door) -> Result<bool, Failure> {
-        if self.whole.takes_any(entry.payload.len()) {
-            return Ok(false);
-        }
-        // What is wrong with a payload a node says.
-        let value =
-            payload::value(&entry.payload).ok().filter(|(form, bytes)| !self.whole.takes(*form, bytes.len()));
-        let Some((form, bytes)) = value else { return Ok(false) };
+        let Some((form, bytes)) = self.whole.large_in(&entry.payload) else { return Ok(false) };
         let deadline_ms = Some(entry.deadline_ms).filter(|&deadline| deadline > 0);
         let key = Key {
             database: entry.database.into(),

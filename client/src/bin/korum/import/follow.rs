@@ -125,7 +125,7 @@ async fn copy(
                 _ => Write::Delete { key: key.clone() },
             };
             if let Some(writer) = writer.as_deref_mut() {
-                writer.write(database, 0, write).await?;
+                writer.write_any(database, write).await?;
             }
         }
     }

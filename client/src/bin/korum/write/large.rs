@@ -7,14 +7,14 @@ use std::cmp::Ordering;
 use std::time::{Duration, Instant};
 
 use korum_client::{Args, Client, Reply};
-use korum_protocol::rdb::RdbError;
 use korum_protocol::rdb::file::Key;
 use korum_protocol::rdb::form::{Form, Kind};
 use korum_protocol::rdb::walk::Walk;
+use korum_protocol::rdb::{RdbError, payload};
 use tokio::time::{sleep, timeout};
 
 use super::pieces::{Piece, Pieces};
-use super::{Clock, GIVE_UP, PAUSE, Stopped, Verdict, Writer, judge, repeat};
+use super::{Clock, GIVE_UP, Life, PAUSE, Stopped, Verdict, Write, Writer, judge, repeat};
 use crate::cluster::Cluster;
 use crate::failure::Failure;
 
@@ -57,8 +57,16 @@ impl Whole {
         Self((lowest / LIMIT_PART).clamp(WHOLE_BYTES_MIN, WHOLE_BYTES_MAX))
     }
 
+    /// Form and bytes of the value in a payload, if it is to go in pieces. What is wrong with a payload a node says.
+    pub fn large_in(self, payload: &[u8]) -> Option<(Form, &[u8])> {
+        if self.takes_any(payload.len()) {
+            return None;
+        }
+        payload::value(payload).ok().filter(|(form, bytes)| !self.takes(*form, bytes.len()))
+    }
+
     /// Does any value of so many bytes go whole?
-    pub fn takes_any(self, bytes: usize) -> bool {
+    fn takes_any(self, bytes: usize) -> bool {
         bytes as u64 <= self.0
     }
 
@@ -142,6 +150,29 @@ impl Writer {
             self.outcome.refuse(&large.key.name, why);
         }
         Ok(false)
+    }
+
+    /// As [`Self::write`], for a value that may be large.
+    ///
+    /// # Errors
+    /// When the cluster takes nothing any more.
+    pub async fn write_any(&mut self, database: u64, write: Write) -> Result<(), Stopped> {
+        if let Write::Restore { key, payload, life, idle_seconds } = &write
+            && let Some((form, bytes)) = self.whole.large_in(payload)
+            && steps(form, bytes).is_ok()
+        {
+            let deadline_ms = match *life {
+                Life::Ever => None,
+                Life::Until(moment) => Some(moment),
+                Life::For(time) => Some(self.clock.now_ms() + time),
+            };
+            let key =
+                Key { database, name: key.clone(), form, deadline_ms, idle_seconds: *idle_seconds, at: 0 };
+            // An earlier write of this key would land between its pieces.
+            self.finish().await?;
+            return self.all_of_large(&key, bytes).await.map(drop);
+        }
+        self.write(database, 0, write).await
     }
 
     /// Writes a large value of which all bytes are at hand. False if they are damaged, or the cluster refuses the key.
