@@ -111,5 +111,8 @@ fn tell(reply: &mut ReplyWriter<'_>, databases: &Databases, place: HashPosition,
     reply.integer(databases.database(room).into());
     reply.bulk(name);
     reply.integer(entry.deadline_ms().unwrap_or(0).cast_signed());
-    reply.bulk_held(&rdb::dump(entry.value()).into());
+    match entry.shareable() {
+        Some(string) => rdb::reply_string(reply, string),
+        None => reply.bulk_held(&rdb::dump(entry.value()).into()),
+    }
 }

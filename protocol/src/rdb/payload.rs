@@ -17,9 +17,17 @@ pub const FOOTER_BYTES: usize = 10;
 
 /// Appends version and checksum.
 pub fn finish(out: &mut Vec<u8>, version: u16) {
-    out.extend_from_slice(&version.to_le_bytes());
-    let checksum = crc64::checksum(out);
-    out.extend_from_slice(&checksum.to_le_bytes());
+    out.extend(footer(&[out], version));
+}
+
+/// Version and checksum, for a type and a value that lie in several `parts`.
+#[must_use]
+pub fn footer(parts: &[&[u8]], version: u16) -> [u8; FOOTER_BYTES] {
+    let (version, mut footer) = (version.to_le_bytes(), [0; FOOTER_BYTES]);
+    let checksum = parts.iter().copied().chain([&version[..]]).fold(0, crc64::extend);
+    footer[..2].copy_from_slice(&version);
+    footer[2..].copy_from_slice(&checksum.to_le_bytes());
+    footer
 }
 
 /// A payload without its footer, and the version that stands there.

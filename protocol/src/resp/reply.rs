@@ -163,6 +163,15 @@ impl<'a> ReplyWriter<'a> {
         self.out.put_slice(b"\r\n");
     }
 
+    /// As [`Self::bulk_held`], with some bytes before and behind it in the same string.
+    pub fn bulk_around(&mut self, front: &[u8], string: &Bytes, back: &[u8]) {
+        encode_header(b'$', front.len() + string.len() + back.len(), self.out);
+        self.raw(front);
+        self.raw_held(string.clone());
+        self.raw(back);
+        self.raw(b"\r\n");
+    }
+
     /// An integer as a bulk string, as `GET` answers for a counter.
     pub fn bulk_integer(&mut self, number: i64) {
         let mut digits = [0u8; 20];

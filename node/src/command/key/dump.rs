@@ -8,7 +8,7 @@ use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::garbage::LARGE_VALUE_BYTES;
 use crate::store::keyspace::seconds;
-use crate::store::{Classes, MEMBER_BYTES, StringValue, Value, ValueRef};
+use crate::store::{Classes, MEMBER_BYTES, ValueRef};
 
 /// Latest deadline, Unix ms: answers are signed.
 const DEADLINE_MAX: u64 = i64::MAX as u64;
@@ -23,15 +23,14 @@ pub fn dump(call: &mut Call<'_>) {
     if call.later.is_none() || entry.heap_bytes() < LARGE_VALUE_BYTES {
         return call.reply.bulk(&rdb::dump(entry.value()));
     }
-    let shared = match entry.value() {
-        ValueRef::String(_) => {
-            call.keyspace.share(place).map(|bytes| Value::String(StringValue::Bytes(bytes)))
+    if let ValueRef::String(_) = entry.value() {
+        if let Some(string) = call.keyspace.share(place) {
+            return call.put_off(move |reply| rdb::reply_string(reply, &string));
         }
-        value => value.shared(),
-    };
-    if let Some(value) = shared {
-        call.put_off(move |reply| reply.bulk_held(&rdb::dump(value.as_ref()).into()));
-    } else if let Some(entry) = call.keyspace.peek(place.key, 0) {
+    } else if let Some(value) = entry.value().shared() {
+        return call.put_off(move |reply| reply.bulk_held(&rdb::dump(value.as_ref()).into()));
+    }
+    if let Some(entry) = call.keyspace.peek(place.key, 0) {
         call.reply.bulk(&rdb::dump(entry.value()));
     }
 }

@@ -12,6 +12,7 @@ use korum_protocol::map::Row;
 use korum_protocol::records::RecordWriter;
 use korum_protocol::resp::decode::Reply;
 use serde_json::json;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -37,6 +38,8 @@ struct Work {
     doors: Vec<String>,
     /// Which of them is the primary of each partition: through another one a piece would take memory at both.
     primaries: Vec<usize>,
+    /// Partitions that each may be asked for at a time: one under a memory limit, since a piece may be a large value.
+    turns: Vec<Semaphore>,
     next: AtomicU32,
     progress: Arc<Progress>,
     blurred: AtomicU64,
@@ -64,7 +67,10 @@ pub async fn run(access: &Access, directory: &Path, reader: Reader) -> Result<An
     let began = unix_seconds();
     let up = cluster.view.map.nodes.iter().filter(|(_, node)| node.is_up());
     let door_of = |row: &Row| up.clone().position(|(&id, _)| row.primary == Some(id)).unwrap_or(0);
+    let loads = cluster.ask_all(&["KORUM", "LOAD"]).await;
+    let is_limited = |id| loads.get(id).is_none_or(|load| load["maxmemory"] != 0);
     let work = Arc::new(Work {
+        turns: up.clone().map(|(id, _)| Semaphore::new(if is_limited(id) { 1 } else { AT_A_TIME })).collect(),
         access: access.clone(),
         primaries: cluster.view.table.rows.iter().map(door_of).collect(),
         doors: up.map(|(_, node)| address(node)).collect(),
@@ -218,6 +224,7 @@ async fn read_patiently(work: &Work, door: &mut Way, partition: u32) -> Result<P
 }
 
 async fn read(work: &Work, node: &mut Node, partition: u32) -> Result<Partition, Failure> {
+    let _turn = work.turns[work.primaries[partition as usize]].acquire().await;
     let partition = partition.to_string();
     let strange = || Failure::Refused("a node answered something else than a partition".to_owned());
     for reading in 1.. {

@@ -8,10 +8,12 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use korum_protocol::rdb::form::{Form, Kind, VERSION_MAX};
 use korum_protocol::rdb::items::{Item, Items};
 pub use korum_protocol::rdb::{RdbError, functions};
 use korum_protocol::rdb::{payload, string};
+use korum_protocol::resp::ReplyWriter;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use crate::store::{
@@ -75,6 +77,13 @@ pub fn dump(value: ValueRef<'_>) -> Vec<u8> {
     }
     payload::finish(&mut out, version);
     out
+}
+
+/// Answers with the payload of a long string, which is not copied for that.
+pub fn reply_string(reply: &mut ReplyWriter<'_>, string: &Bytes) {
+    let mut front = vec![Form::String.code()];
+    write_length(&mut front, string.len() as u64);
+    reply.bulk_around(&front, string, &payload::footer(&[&front, string], VERSION));
 }
 
 fn write(out: &mut Vec<u8>, string: StringRef<'_>) {

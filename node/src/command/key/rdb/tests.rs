@@ -6,6 +6,8 @@ use bytes::BytesMut;
 use korum_protocol::rdb::crc64;
 use korum_protocol::rdb::file::{Event, Reader};
 use korum_protocol::rdb::payload::FOOTER_BYTES;
+use korum_protocol::resp::ProtocolVersion;
+use korum_protocol::rope::Rope;
 
 use super::*;
 use proptest::prelude::*;
@@ -234,4 +236,13 @@ proptest! {
         let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| restore(&sealed(&body)).is_ok()));
         prop_assert!(outcome.is_ok());
     }
+}
+
+#[test]
+fn a_long_string_is_not_copied_into_its_payload() {
+    let (string, mut out) = (Bytes::from_iter((0..100_003).map(|at: u32| at as u8)), Rope::new());
+    reply_string(&mut ReplyWriter::holding(&mut out, ProtocolVersion::Resp2), &string);
+    let mut whole = BytesMut::new();
+    ReplyWriter::new(&mut whole, ProtocolVersion::Resp2).bulk(&dump(ValueRef::string(&string)));
+    assert!(out.copied().len() < 64 && out.into_bytes() == whole);
 }
