@@ -34,7 +34,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(250);
 /// The same, while copies are under way, or a peer owes acknowledgements: each partition that is written then waits for
 /// a look.
 const LOOK_AT_BUSY: Duration = Duration::from_millis(20);
-/// Shortest pause between two slices of chunks.
+/// Shortest pause between two slices of chunks. Those that clients wait for go on for as long without one.
 const PAUSE: Duration = Duration::from_millis(1);
 /// The pause is so many times as long as the look before it: reading takes a fourth of one processor, and less
 /// on a busy machine, where a look takes longer. Clients go first.
@@ -168,9 +168,13 @@ impl Rebalancer {
     async fn stream(&mut self, looked: Tick) {
         let mut began = looked;
         loop {
-            self.streams.send_slice(&self.node);
-            let worked = self.node.clock().now().since(began);
-            let pause = (worked * PAUSE_FACTOR).max(self.streams.wait().min(LOOK_AT_BUSY));
+            let worked = || self.node.clock().now().since(began);
+            while self.streams.send_slice(&self.node) && self.streams.are_awaited() && worked() < PAUSE {}
+            let pause = if self.streams.are_awaited() {
+                PAUSE
+            } else {
+                (worked() * PAUSE_FACTOR).max(self.streams.wait().min(LOOK_AT_BUSY))
+            };
             tokio::time::sleep(pause.clamp(PAUSE, LOOK_AGAIN)).await;
             began = self.node.clock().now();
             if self.streams.is_empty() || began.since(looked) >= LOOK_AT_BUSY {

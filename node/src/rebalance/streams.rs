@@ -91,7 +91,8 @@ struct Pace {
 
 impl Pace {
     fn has_room(&mut self, stream: &Stream) -> bool {
-        (stream.is_awaited || self.throttle.has_room()) && self.window.has_room(&stream.link)
+        (stream.is_awaited || self.throttle.has_room())
+            && self.window.has_room(&stream.link, stream.is_awaited)
     }
 
     fn note(&mut self, link: &Arc<Link>, sent: &Sent, is_awaited: bool) {
@@ -128,14 +129,16 @@ impl Streams {
         self.waiting.is_empty()
     }
 
+    /// Do clients wait for one?
+    #[must_use]
+    pub fn are_awaited(&self) -> bool {
+        self.waiting.first().is_some_and(|stream| stream.is_awaited)
+    }
+
     /// How long it takes until the throttle lets something be sent.
     #[must_use]
     pub fn wait(&self) -> Duration {
-        if self.waiting.first().is_some_and(|stream| stream.is_awaited) {
-            Duration::ZERO
-        } else {
-            self.pace.throttle.wait()
-        }
+        self.pace.throttle.wait()
     }
 
     /// Has a new copy to wait for longer, since its node is full or has refused its next chunk?
@@ -149,8 +152,8 @@ impl Streams {
         self.questions.hear(now, |link, sent| self.pace.note(link, &sent, false));
     }
 
-    /// Sends a repair or a chunk to each copy that has room for it, until the slice is full.
-    pub fn send_slice(&mut self, node: &Arc<Node>) {
+    /// Sends a repair or a chunk to each copy that has room for it, until the slice is full. False if none had.
+    pub fn send_slice(&mut self, node: &Arc<Node>) -> bool {
         self.pace.throttle.limit(node.config().rebalance.bytes_per_second);
         let now = node.clock().now();
         self.pace.throttle.refill(now);
@@ -182,5 +185,6 @@ impl Streams {
             }
             stream.is_waiting(&held)
         });
+        bytes > 0
     }
 }

@@ -14,6 +14,8 @@ use crate::replication::link::{Link, Place};
 /// Bytes of chunks to one target that may be under way, bytes: a millisecond of a target's work, and what a network
 /// of 1 Gbit/s holds whose round trip takes a millisecond. Every primary has a window to every target.
 const WINDOW_BYTES: usize = 128 << 10;
+/// The same for a stream that clients wait for themselves.
+const AWAITED_BYTES: usize = 4 * WINDOW_BYTES;
 
 /// What is under way to each target.
 #[derive(Default)]
@@ -28,10 +30,11 @@ struct UnderWay {
 
 impl Window {
     /// May another chunk be sent on this link? One that is sent then may go over.
-    pub fn has_room(&mut self, link: &Arc<Link>) -> bool {
+    pub fn has_room(&mut self, link: &Arc<Link>, is_awaited: bool) -> bool {
         let chunks = self.chunks(link);
         chunks.retain(|(place, _)| !link.has_acknowledged(*place));
-        chunks.iter().map(|(_, bytes)| bytes).sum::<usize>() < WINDOW_BYTES
+        chunks.iter().map(|(_, bytes)| bytes).sum::<usize>()
+            < if is_awaited { AWAITED_BYTES } else { WINDOW_BYTES }
     }
 
     /// A chunk of so many bytes was sent.
@@ -86,15 +89,15 @@ mod tests {
         let (first, mut window) = (link(), Window::default());
         let (one, two) = (sent(&first), sent(&first));
         window.add(&first, one, WINDOW_BYTES - 1);
-        assert!(window.has_room(&first), "a byte is left");
+        assert!(window.has_room(&first, false), "a byte is left");
         window.add(&first, two, WINDOW_BYTES);
-        assert!(!window.has_room(&first));
+        assert!(!window.has_room(&first, false));
         acknowledge(&first, one);
-        assert!(!window.has_room(&first));
+        assert!(!window.has_room(&first, false));
         acknowledge(&first, two);
-        assert!(window.has_room(&first));
+        assert!(window.has_room(&first, false));
         window.add(&first, sent(&first), WINDOW_BYTES);
-        assert!(!window.has_room(&first));
-        assert!(window.has_room(&link()), "what an earlier link carried is gone");
+        assert!(!window.has_room(&first, false));
+        assert!(window.has_room(&link(), false), "what an earlier link carried is gone");
     }
 }
