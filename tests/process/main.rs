@@ -41,6 +41,7 @@ mod pubsub;
 mod reform;
 mod relay;
 mod resets;
+mod restream;
 mod rolling;
 mod rounds;
 mod scripts;

@@ -66,8 +66,6 @@ struct Rebalancer {
     silences: Silences,
     /// Partitions of which a copy is under way, at the last look.
     busy: BTreeSet<PartitionId>,
-    /// Since when commands of each wait for a stream.
-    held_up: BTreeMap<PartitionId, Tick>,
     /// When the log told of nodes that have no room for their copies.
     told_full: BTreeMap<NodeId, Tick>,
     /// When all partitions were looked at, and in which membership epoch.
@@ -82,8 +80,6 @@ struct Found {
     has_missed: bool,
     /// Partitions of which a copy is under way.
     busy: BTreeSet<PartitionId>,
-    /// Since when commands of each wait for a stream.
-    held_up: BTreeMap<PartitionId, Tick>,
     /// Copies that wait for a repair or a chunk.
     waiting: Vec<Stream>,
     /// Partitions that are being brought to each node.
@@ -108,7 +104,6 @@ pub async fn run(node: Arc<Node>) {
         drop: None,
         silences: Silences::default(),
         busy: BTreeSet::new(),
-        held_up: BTreeMap::new(),
         told_full: BTreeMap::new(),
         looked_at_all: Tick::default(),
         membership_epoch: Epoch(0),
@@ -153,11 +148,7 @@ impl Rebalancer {
             self.busy.iter().for_each(|&id| self.look_at(id, &view, &stalled, now, &mut found));
         }
         self.begin_copies(&mut found);
-        (self.busy, self.held_up) = (found.busy, found.held_up);
-        // Those that clients wait for go first.
-        found
-            .waiting
-            .sort_by_key(|stream| (!stream.is_awaited, !self.held_up.contains_key(&stream.partition)));
+        self.busy = found.busy;
         self.streams.replace(found.waiting);
         self.drop_lagging(found.lagging);
         let has_proposed = self.cut_over(&view, found.open, found.ready);
@@ -169,7 +160,7 @@ impl Rebalancer {
         let mut began = looked;
         loop {
             let worked = || self.node.clock().now().since(began);
-            while self.streams.send_slice(&self.node) && self.streams.are_awaited() && worked() < PAUSE {}
+            while self.streams.send_slice(&self.node) && worked() < PAUSE {}
             let pause = if self.streams.are_awaited() {
                 PAUSE
             } else {
@@ -230,7 +221,6 @@ impl Rebalancer {
             // Waiting for a slow script would hold up this thread, and with it whoever wants to end the script.
             found.has_missed |= !tasks.is_empty();
             found.busy.insert(id);
-            found.held_up.extend(self.held_up.get_key_value(&id));
             // Rather too many than too few.
             tasks.iter().for_each(|task| *found.under_way.entry(task.target).or_default() += 1);
             return;
@@ -271,13 +261,8 @@ impl Rebalancer {
                     found.ready.push(*task);
                 }
             }
-            let is_late = self
-                .note_held_up(id, copy, now, found)
-                .is_some_and(|time| time >= self.node.config().cluster.replica_timeout);
-            if copy.is_required
-                && copy.proposed.is_none()
-                && (is_late || stalled.contains(&copy.node) && copy.lags())
-            {
+            let is_in_vain = stalled.contains(&copy.node) && copy.lags() || copy.is_streamed_in_vain();
+            if copy.is_required && copy.proposed.is_none() && is_in_vain || copy.is_crowded_by(keyspace) {
                 found.lagging.push(Move {
                     partition: id,
                     era,
@@ -286,21 +271,6 @@ impl Rebalancer {
                 });
             }
         }
-    }
-
-    /// Notes that commands wait for its stream, if they do; for how long they have.
-    fn note_held_up(
-        &self,
-        id: PartitionId,
-        copy: &PeerCopy,
-        now: Tick,
-        found: &mut Found,
-    ) -> Option<Duration> {
-        (copy.is_required && copy.has_held_up && copy.is_catching_up()).then(|| {
-            let since = self.held_up.get(&id).copied().unwrap_or(now);
-            found.held_up.insert(id, since);
-            now.since(since)
-        })
     }
 
     fn tell_of_full(&mut self, full: &BTreeSet<NodeId>, now: Tick) {
@@ -346,7 +316,7 @@ impl Rebalancer {
         let node = Arc::clone(&self.node);
         tracing::warn!(
             partitions = drops.len(),
-            "replicas are silent or too far behind: they stop being holders until they have caught up"
+            "replicas are silent, or cannot take a stream: they stop being holders until they have caught up"
         );
         self.drop = Some(self.node.executor().spawn(async move {
             // The outcome is in the map; until then the copies are waited for.

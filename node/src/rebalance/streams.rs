@@ -35,6 +35,8 @@ pub struct Stream {
     pub needs_room: bool,
     /// Clients wait for it, so it is not throttled.
     pub is_awaited: bool,
+    /// A command, an expiry or an eviction has met it.
+    holds_up: bool,
 }
 
 impl Stream {
@@ -47,6 +49,7 @@ impl Stream {
             link,
             needs_room: copy.may_wait_for_room() && !keyspace.is_empty(),
             is_awaited: copy.is_required,
+            holds_up: copy.has_held_up,
         })
     }
 
@@ -78,6 +81,7 @@ impl Stream {
         let waits = |copy: &PeerCopy| {
             Self::to(copy, self.partition, &held.keyspace)
                 .is_some_and(|now| Arc::ptr_eq(&now.link, &self.link) && (self.needs_room || !now.needs_room))
+                && !copy.is_crowded_by(&held.keyspace)
         };
         held.as_primary().is_some_and(|primary| primary.copies.iter().any(waits))
     }
@@ -117,10 +121,11 @@ impl Streams {
         Self { pace, questions: Questions::default(), waiting: Vec::new() }
     }
 
-    /// These wait, and no others; the first are served first.
+    /// These wait, and no others; those that clients wait for are served first.
     pub fn replace(&mut self, waiting: Vec<Stream>) {
         self.pace.window.forget_broken();
         self.waiting = waiting;
+        self.waiting.sort_by_key(|stream| (!stream.is_awaited, !stream.holds_up));
     }
 
     /// Nobody is known to wait.
@@ -152,15 +157,15 @@ impl Streams {
         self.questions.hear(now, |link, sent| self.pace.note(link, &sent, false));
     }
 
-    /// Sends a repair or a chunk to each copy that has room for it, until the slice is full. False if none had.
+    /// Sends a repair or a chunk to each copy that has room for it, until the slice is full. True if clients wait for some of that.
     pub fn send_slice(&mut self, node: &Arc<Node>) -> bool {
         self.pace.throttle.limit(node.config().rebalance.bytes_per_second);
         let now = node.clock().now();
         self.pace.throttle.refill(now);
         self.hear(now);
-        let mut bytes = 0;
+        let (mut bytes, mut has_awaited) = (0, false);
         self.waiting.retain(|stream| {
-            let Stream { partition: id, link, needs_room, is_awaited } = stream;
+            let Stream { partition: id, link, needs_room, is_awaited, .. } = stream;
             if bytes >= SLICE_BYTES || !self.pace.has_room(stream) {
                 return true;
             }
@@ -181,10 +186,11 @@ impl Streams {
             };
             if let Some(sent) = stream.send(node, &mut held, fits) {
                 bytes += sent.bytes;
+                has_awaited |= is_awaited;
                 self.pace.note(link, &sent, *is_awaited);
             }
             stream.is_waiting(&held)
         });
-        bytes > 0
+        has_awaited
     }
 }

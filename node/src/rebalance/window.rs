@@ -92,6 +92,7 @@ mod tests {
         assert!(window.has_room(&first, false), "a byte is left");
         window.add(&first, two, WINDOW_BYTES);
         assert!(!window.has_room(&first, false));
+        assert!(window.has_room(&first, true));
         acknowledge(&first, one);
         assert!(!window.has_room(&first, false));
         acknowledge(&first, two);

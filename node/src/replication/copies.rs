@@ -24,8 +24,13 @@ use super::link::{Lane, Link, Place};
 use super::message::{Body, Message};
 use super::progress::Progress;
 use crate::env::mistake::{Mistake, makes};
-use crate::store::HashPosition;
 use crate::store::parts::PartsId;
+use crate::store::{HashPosition, Keyspace};
+
+/// Streams that clients wait for, one after the other, before their copy is given up.
+const STREAMS_MAX: u8 = 3;
+/// Up to so many bytes of a second content find room among the buffers of any node.
+const CROWDING_BYTES: usize = 1 << 20;
 
 /// All other copies of a partition: those of its holders, and of nodes that catch up.
 #[repr(C)]
@@ -93,6 +98,8 @@ pub struct PeerCopy {
     pub is_new: bool,
     /// A command has waited for it, or for room on its link, since the last write or since it came in step.
     pub has_held_up: bool,
+    /// Streams that were begun since it was last in step.
+    streams: u8,
     /// How far it is.
     pub stage: Stage,
 }
@@ -147,6 +154,7 @@ impl PeerCopy {
             is_clean: false,
             is_new: false,
             has_held_up: false,
+            streams: 0,
             stage: Stage::Unlinked,
         }
     }
@@ -192,6 +200,22 @@ impl PeerCopy {
     #[must_use]
     pub fn lags(&self) -> bool {
         self.has_held_up || !self.is_acknowledged() && !self.is_clean
+    }
+
+    /// Its link breaks again and again before a stream has ended, and each begins anew.
+    #[must_use]
+    pub fn is_streamed_in_vain(&self) -> bool {
+        self.streams > STREAMS_MAX
+    }
+
+    /// It is a holder that is streamed, and its node has no room for these keys twice (`store::staged`). The stream stops
+    /// then, and it is dropped: at the end of its memory that node would lose all its copies.
+    #[must_use]
+    pub fn is_crowded_by(&self, keyspace: &Keyspace) -> bool {
+        matches!(&self.stage, Stage::Streaming { link, .. } if link.is_short(Degree::Overfull))
+            && self.is_holder
+            && self.proposed.is_none()
+            && keyspace.memory_bytes() > CROWDING_BYTES
     }
 
     /// The peer has said that its copy is complete, and it is connected.
@@ -254,11 +278,13 @@ impl PeerCopy {
             link.append(&Message { partition, era, body });
             self.is_new = true;
         }
+        self.streams = self.streams.saturating_add(1);
         self.stage = Stage::Streaming { link: Arc::clone(link), progress: Progress::default(), parts: None };
     }
 
     /// Everything was sent, with the message at `sent`: from now on the copy gets every effect.
     pub(super) fn goes_live(&mut self, link: Arc<Link>, sent: Place) {
+        self.streams = 0;
         (self.is_clean, self.has_held_up) = (false, false);
         self.stage = Stage::Live { link, completed: sent, sent };
     }

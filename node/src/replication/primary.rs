@@ -116,11 +116,10 @@ impl Primary {
         }
     }
 
-    /// As [`Self::admits`], for keys that expire or are evicted: copies for which that has to wait are marked, unless one
-    /// is catching up, which is not worth dropping for them.
+    /// As [`Self::admits`], for keys that expire or are evicted: copies for which that has to wait are marked.
     pub fn ask_to_remove(&mut self) -> bool {
         let is_ready = self.admits(true) == Admission::Ready;
-        if !is_ready && !self.copies.iter().any(PeerCopy::is_catching_up) {
+        if !is_ready {
             self.hold_up_unless(|_| true);
         }
         is_ready
