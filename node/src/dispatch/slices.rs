@@ -116,7 +116,9 @@ impl Slices {
         reply.clear();
         let may_have_written = self.has_run && self.spec.flags.contains(Flags::WRITE);
         let text = if is_taken { format!("-{REPLY_TOO_LARGE}\r\n") } else { format!("-{UNKNOWN}\r\n") };
-        if is_taken || may_have_written {
+        // A shorter `MSET` of which a part is refused says so too, and clients know what to do about it.
+        let is_full = slice.copied().starts_with(b"-OOM ");
+        if is_taken || may_have_written && !is_full {
             reply.extend_from_slice(text.as_bytes());
         } else {
             reply.append(slice);
@@ -194,6 +196,12 @@ mod tests {
         assert_eq!(run("mset", KEYS, |_, _| "+OK\r\n".into()).await.as_deref(), Some("+OK\r\n"));
         assert_eq!(run("mget", ARGUMENTS_MAX, listed).await, None, "short enough as it is");
         assert_eq!(run("mset", KEYS + 1, |_, _| "+OK\r\n".into()).await, None, "a value is missing");
+    }
+
+    #[tokio::test]
+    async fn a_node_that_becomes_full_half_way_says_so() {
+        let answer = |number: usize, _| ["+OK\r\n", "-OOM x\r\n"][number].to_owned();
+        assert_eq!(run("mset", 3 * ARGUMENTS_MAX, answer).await.as_deref(), Some("-OOM x\r\n"));
     }
 
     #[tokio::test]
