@@ -326,8 +326,11 @@ fn what_was_refused_finds_room_once_a_key_has_a_deadline() {
     let refusal = (0..20).find_map(|number| set(&format!("large:{number}")).err());
     assert_eq!(refusal.as_deref(), Some(OUT_OF_MEMORY));
     assert_eq!(cluster.client(0).call("EXPIRE large:0 1000").expect("EXPIRE").integer(), Some(1));
-    wait::until("the key with a deadline goes", Duration::from_secs(5), || set("another"));
-    assert_eq!(cluster.client(0).call("EXISTS large:0").expect("EXISTS").integer(), Some(0));
+    wait::until("there is room", Duration::from_secs(5), || set("another"));
+    // A write that is a little too much does not wait for that.
+    wait::so("the key with a deadline goes", || {
+        client.call("EXISTS large:0").expect("EXISTS").integer() == Some(0)
+    });
 }
 
 #[test]
