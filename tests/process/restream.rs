@@ -1,4 +1,5 @@
-//! A link breaks while a large collection is written, so its holder is streamed: it stays a holder if it has the room.
+//! A link breaks while a large collection is written. Its holder is sent again what it has missed; if that is too much it
+//! is streamed, and stays a holder if it has the room.
 
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,8 @@ use korum_tests::harness::resp::{Connection, request};
 use korum_tests::harness::{alone, wait};
 
 const ITEM_BYTES: usize = 2000;
+/// Of an item that a link does not keep.
+const TOO_LONG: usize = 4 << 20;
 /// Some 2 MB a second.
 const SLOW: Way = Way::Slow(Duration::from_millis(30));
 
@@ -48,16 +51,10 @@ impl Scene {
         self.cluster.network().set_between(&[self.primary], &[self.replica], way);
     }
 
-    /// The values of a metric at a node.
-    fn metric(&self, node: usize, name: &str) -> Vec<u64> {
-        let page = self.cluster.client(node).call("KORUM METRICS").expect("METRICS").text();
-        page.lines().filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok()).collect()
-    }
-
     fn cut(&self) {
         self.set(Way::Cut);
         wait::so("one link is left", || {
-            self.metric(self.primary, "korum_replication_pending_bytes").len() == 1
+            self.cluster.client(self.primary).metric("korum_replication_pending_bytes").len() == 1
         });
     }
 
@@ -66,8 +63,8 @@ impl Scene {
     }
 
     /// Loses a write on its way, which `heal` opens again; returns when that write and a read behind it are answered.
-    fn lose_a_write(&self, heal: impl FnOnce()) {
-        let (mut first, push) = (self.client(), format!("RPUSH {} item", self.key));
+    fn lose_a_write(&self, bytes: usize, heal: impl FnOnce()) {
+        let (mut first, push) = (self.client(), format!("RPUSH {} {}", self.key, "i".repeat(bytes)));
         let leader = 3 - self.primary - self.replica;
         self.set(Way::Stalled);
         first.send(&request(&push)).expect("RPUSH");
@@ -83,11 +80,28 @@ impl Scene {
 }
 
 #[test]
+fn a_holder_is_sent_the_write_that_it_has_missed_and_not_the_collection() {
+    let _alone = alone();
+    let mut scene = Scene::new(2000, &["--replica-timeout", "60s"]);
+    let sent = |scene: &Scene| scene.client().metric("korum_moves_sent_bytes_total")[0] as usize;
+    // Copied into a frame, shared with it, and in the large lane.
+    for bytes in [4, 100_000, 500_000] {
+        let before = sent(&scene);
+        scene.lose_a_write(bytes, || scene.set(Way::Open));
+        scene.items += 1;
+        assert_eq!(scene.length_at(scene.replica), Some(scene.items));
+        let again = sent(&scene) - before;
+        assert!((bytes..bytes + 1000).contains(&again), "{again} bytes for an item of {bytes}");
+    }
+    assert!(!scene.has_dropped());
+}
+
+#[test]
 fn a_holder_whose_stream_takes_longer_than_the_replica_timeout_stays_one() {
     let _alone = alone();
     let scene = Scene::new(8000, &["--replica-timeout", "6s"]);
     let began = Instant::now();
-    scene.lose_a_write(|| scene.set(SLOW));
+    scene.lose_a_write(TOO_LONG, || scene.set(SLOW));
     assert!(began.elapsed() > Duration::from_secs(6), "the stream was too short to tell");
     assert!(!scene.has_dropped());
 }
@@ -99,7 +113,7 @@ fn a_holder_without_room_for_two_contents_gives_up_the_first() {
     let mut replica = scene.cluster.client(scene.replica);
     let limit = replica.figure("used_memory") + (15 << 20);
     assert!(replica.call(&format!("CONFIG SET maxmemory {limit}")).expect("CONFIG").is_ok());
-    scene.lose_a_write(|| scene.set(Way::Open));
+    scene.lose_a_write(TOO_LONG, || scene.set(Way::Open));
     assert!(scene.has_dropped());
     scene.cluster.wait_ready(PATIENCE);
     assert_eq!(scene.length_at(scene.replica), Some(scene.items + 1));
@@ -109,8 +123,8 @@ fn a_holder_without_room_for_two_contents_gives_up_the_first() {
 fn a_holder_whose_streams_are_broken_off_again_and_again_is_dropped() {
     let _alone = alone();
     let scene = Scene::new(8000, &["--replica-timeout", "60s"]);
-    let received = || scene.metric(scene.replica, "korum_replication_received_bytes_total")[0];
-    scene.lose_a_write(|| {
+    let received = || scene.cluster.client(scene.replica).metric("korum_replication_received_bytes_total")[0];
+    scene.lose_a_write(TOO_LONG, || {
         for _ in 0..3 {
             let before = received();
             scene.set(SLOW);

@@ -113,7 +113,5 @@ fn write_while_cut_off(value_bytes: usize, consistency: &str) {
 
 /// The most that waits for one peer.
 fn pending_bytes(client: &mut Connection) -> usize {
-    let page = client.call("KORUM METRICS").expect("METRICS").text();
-    let lines = page.lines().filter(|line| line.starts_with("korum_replication_pending_bytes{"));
-    lines.filter_map(|line| line.rsplit(' ').next()?.parse().ok()).max().expect("a link")
+    client.metric("korum_replication_pending_bytes").into_iter().max().expect("a link") as usize
 }

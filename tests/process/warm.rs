@@ -208,15 +208,8 @@ fn the_only_copy_is_saved_or_the_node_stays_or_says_that_it_is_lost() {
 fn moved(cluster: &Cluster, except: usize) -> [u64; 3] {
     let names =
         ["korum_copies_streamed_total", "korum_copies_repaired_total", "korum_moves_sent_bytes_total"];
-    let mut sum = [0; 3];
-    for index in cluster.running().into_iter().filter(|&index| index != except) {
-        let page = cluster.client(index).call("KORUM METRICS").expect("the metrics").text();
-        for (sum, name) in sum.iter_mut().zip(names) {
-            let line = page.lines().find_map(|line| line.strip_prefix(name)).expect("the metric");
-            *sum += line.trim().parse::<f64>().expect("a number") as u64;
-        }
-    }
-    sum
+    let others = || cluster.running().into_iter().filter(|&index| index != except);
+    names.map(|name| others().map(|index| cluster.client(index).metric(name)[0]).sum())
 }
 
 #[test]

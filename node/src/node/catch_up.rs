@@ -48,7 +48,7 @@ impl Node {
         stats.add(Counter::StreamedBytes, sent.bytes as u64);
         stats.add(Counter::StreamedKeys, sent.keys);
         match sent.what {
-            Piece::Repair => stats.add(Counter::Repairs, 1),
+            Piece::Repair | Piece::Replay => stats.add(Counter::Repairs, 1),
             Piece::FirstChunk => stats.add(Counter::Streams, 1),
             Piece::NextChunk | Piece::Part => {}
         }

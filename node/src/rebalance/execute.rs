@@ -239,7 +239,7 @@ impl Rebalancer {
             for copy in primary.copies.iter_mut().filter(|copy| is_cut_off(copy)) {
                 match self.node.links().link(copy.node, copy.incarnation) {
                     Some(link) => copy.connect(id, era, history, &link),
-                    None => copy.unlink(),
+                    None => copy.unlink(id),
                 }
             }
         }

@@ -4,7 +4,7 @@
 //! Not here: what is sent to it, and when a command may run (`primary`).
 //!
 //! ```text
-//! Unlinked ──link──▶ Comparing ──known──▶ Behind ──repaired──────────▶ Live
+//! Unlinked ──link──▶ Comparing ──known──▶ Behind ──repair, replay────▶ Live
 //!    ▲                   │                  └──too far──┐              ▲
 //!    │                   └──────unknown───────────▶ Streaming ─────────┘
 //!    └──────────────── link broke (from any stage) ─────────────────────
@@ -23,6 +23,7 @@ use super::history::History;
 use super::link::{Lane, Link, Place};
 use super::message::{Body, Message};
 use super::progress::Progress;
+use super::replay::Replay;
 use crate::env::mistake::{Mistake, makes};
 use crate::store::parts::PartsId;
 use crate::store::{HashPosition, Keyspace};
@@ -100,6 +101,8 @@ pub struct PeerCopy {
     pub has_held_up: bool,
     /// Streams that were begun since it was last in step.
     streams: u8,
+    /// What it may have missed when its link broke, while answers wait for it.
+    pub(super) replay: Option<Box<Replay>>,
     /// How far it is.
     pub stage: Stage,
 }
@@ -155,6 +158,7 @@ impl PeerCopy {
             is_new: false,
             has_held_up: false,
             streams: 0,
+            replay: None,
             stage: Stage::Unlinked,
         }
     }
@@ -254,7 +258,7 @@ impl PeerCopy {
 
     /// Takes a fresh connection: asks how far the copy has come, beside this one's `history`.
     pub fn connect(&mut self, partition: PartitionId, era: Epoch, history: &History, link: &Arc<Link>) {
-        self.unlink();
+        self.unlink(partition);
         let question = link.next_question();
         let body = Body::Compare { question, path: history.path().into() };
         link.append(&Message { partition, era, body });
@@ -265,7 +269,7 @@ impl PeerCopy {
     pub fn ask_again(&mut self, partition: PartitionId, era: Epoch, history: &History) {
         match self.link().filter(|link| !link.is_broken()).cloned() {
             Some(link) => self.connect(partition, era, history, &link),
-            None => self.unlink(),
+            None => self.unlink(partition),
         }
     }
 
@@ -278,13 +282,13 @@ impl PeerCopy {
             link.append(&Message { partition, era, body });
             self.is_new = true;
         }
-        self.streams = self.streams.saturating_add(1);
+        (self.streams, self.replay) = (self.streams.saturating_add(1), None);
         self.stage = Stage::Streaming { link: Arc::clone(link), progress: Progress::default(), parts: None };
     }
 
     /// Everything was sent, with the message at `sent`: from now on the copy gets every effect.
     pub(super) fn goes_live(&mut self, link: Arc<Link>, sent: Place) {
-        self.streams = 0;
+        (self.streams, self.replay) = (0, None);
         (self.is_clean, self.has_held_up) = (false, false);
         self.stage = Stage::Live { link, completed: sent, sent };
     }
@@ -292,7 +296,7 @@ impl PeerCopy {
     /// Answers wait for it no longer. It is not complete before it has all that was sent so far: offered as a holder
     /// at once, it would be waited for again.
     pub(super) fn release(&mut self) {
-        self.is_required = false;
+        (self.is_required, self.replay) = (false, None);
         if let Stage::Live { completed, sent, .. } = &mut self.stage {
             *completed = *sent;
         }
@@ -302,11 +306,14 @@ impl PeerCopy {
     }
 
     /// The connection is gone.
-    pub fn unlink(&mut self) {
+    pub fn unlink(&mut self, partition: PartitionId) {
         match &self.stage {
             Stage::Unlinked => {}
             Stage::Live { link, sent, .. } => {
                 self.is_clean = link.has_acknowledged(*sent);
+                if self.is_required && !self.is_clean {
+                    self.replay = link.salvage(partition).map(Box::new);
+                }
                 self.stage = Stage::Unlinked;
             }
             // Nothing was executed since the last time it was known to be clean: requests waited.

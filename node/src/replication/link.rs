@@ -11,11 +11,12 @@
 //! partition: while the last message of a partition in the large lane is not acknowledged, its next ones follow it
 //! there; and nothing of the large lane begins before the small messages that were appended earlier are taken.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
+use korum_protocol::map::PartitionId;
 use korum_protocol::peer::frame::VERSION;
 use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
@@ -26,6 +27,7 @@ use super::credit::Balance;
 use super::message::Message;
 use super::outbox::{Outbox, written};
 use super::promise::Asker;
+use super::replay::Replay;
 use super::stopwatch::Stopwatch;
 use super::watermark::Watermark;
 use crate::env::Tick;
@@ -38,8 +40,6 @@ pub const OUTBOX_BYTES_MAX: usize = 32 << 20;
 /// Pending bytes at which copies that nobody waits for are sent no more writes. Above what the others fill a lane to, or no
 /// copy could be made while they do.
 const OVERFLOW_BYTES: usize = OUTBOX_BYTES_MAX * 3 / 2;
-/// Room that is kept from one frame to the next, bytes: some hundred short writes.
-const SPARE_BYTES_MAX: usize = 64 << 10;
 /// A message of so many bytes goes to the large lane, bytes: such a one is cut.
 const LARGE_BYTES: usize = PIECE_BYTES;
 
@@ -176,13 +176,13 @@ impl Link {
         // The writer does not rest while a small frame waits, and was told of that one.
         let is_told = outbox.bytes(Lane::Small) > 0;
         let place = match frame {
-            Some(frame) => outbox.append_frame(message.partition, frame, self.is_broken()),
+            Some(frame) => outbox.append_frame(message, frame),
             None if outbox.follows_large(message.partition, self.acknowledged().large) => {
-                let place = outbox.append_large(message, self.is_broken());
+                let place = outbox.append_large(message);
                 outbox.followers_credit.spend(place.position, message.size() as u64);
                 place
             }
-            None => outbox.append_small(message, self.is_broken()),
+            None => outbox.append_small(message),
         };
         if is_large && !message.is_streamed() {
             outbox.credit.spend(place.position, message.size() as u64);
@@ -214,8 +214,8 @@ impl Link {
     }
 
     /// Takes the next small frame's messages: the position of the last one, and their bytes.
-    pub fn try_take(&self) -> Option<(u64, Rope)> {
-        let mut outbox = lock(&self.outbox);
+    pub fn try_take(&self) -> Option<(u64, Arc<Rope>)> {
+        let mut outbox = self.open_outbox()?;
         let (last, frame) = outbox.take_small()?;
         outbox.small_credit.spend(last, frame.len() as u64);
         self.note_pending(&outbox);
@@ -223,21 +223,23 @@ impl Link {
         Some((last, frame))
     }
 
-    /// A small frame was written: its room serves another one, unless it is much.
-    pub fn give_back(&self, mut frame: Rope) {
-        if frame.capacity() <= SPARE_BYTES_MAX {
-            frame.clear();
-            lock(&self.outbox).give_back(frame);
-        }
-    }
-
     /// As [`Self::try_take`], from the large lane: nothing before what it must not overtake was taken.
     pub fn try_take_large(&self) -> Option<(u64, Rope)> {
-        let mut outbox = lock(&self.outbox);
+        let mut outbox = self.open_outbox()?;
         let (last, frame) = outbox.take_large(self.small.taken.load(Ordering::Acquire))?;
         self.note_pending(&outbox);
         self.large.taken.store(last, Ordering::Release);
         Some((last, frame))
+    }
+
+    /// Unless the link is broken, which is asked under the lock: its frames may have been salvaged.
+    fn open_outbox(&self) -> Option<MutexGuard<'_, Outbox>> {
+        Some(lock(&self.outbox)).filter(|_| !self.is_broken())
+    }
+
+    /// If it is broken, takes out the effects of a partition that the peer may lack.
+    pub(super) fn salvage(&self, partition: PartitionId) -> Option<Replay> {
+        self.is_broken().then(|| lock(&self.outbox).salvage(partition))?
     }
 
     /// A number that no question on this link had before.
@@ -450,6 +452,7 @@ impl Link {
                 return Err(NotSent { lane, position });
             }
         }
+        lock(&self.outbox).acknowledge(acknowledged);
         for (lane, position) in both {
             self.track(lane).acknowledged.raise(position);
         }

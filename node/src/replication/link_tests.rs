@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use korum_protocol::id::Epoch;
-use korum_protocol::map::PartitionId;
+use korum_protocol::id::{Epoch, Position};
 
 use super::super::message::Body;
 use super::super::primary::Waits;
@@ -66,6 +65,32 @@ async fn a_broken_link_tells_its_waiters_but_keeps_what_was_acknowledged() {
     assert_eq!(link.wait(first, link.rechecks()).await, Ok(()));
     assert_eq!(link.wait(second, link.rechecks()).await, Err(Broken));
     assert!(!link.has_acknowledged(append(&link, 0, LARGE_BYTES)), "it goes nowhere");
+}
+
+#[test]
+fn a_broken_link_sends_no_more_and_hands_back_what_was_not_acknowledged() {
+    let (link, era) = (link(), Epoch(1));
+    let write = |first: u8, is_lengthy| {
+        let body = Body::Effects { first: first.into(), count: 1, bytes: &Rope::from(&[first][..]) };
+        link.append_as(&Message { partition: 7, era, body }, is_lengthy);
+    };
+    for first in 1..=3 {
+        write(first, first == 3);
+        assert!(link.try_take().is_some() || link.try_take_large().is_some());
+    }
+    link.acknowledge(small(1)).unwrap();
+    write(4, false);
+    assert!(link.salvage(7).is_none(), "it is not broken");
+    link.break_off();
+    assert!(link.salvage(8).is_none());
+    write(5, false);
+    append(&link, 8, 1);
+    assert!(link.try_take().is_none() && link.try_take_large().is_none());
+    let (replay, mut effects) = (link.salvage(7).unwrap(), Rope::new());
+    let at = |sequence| Position { era, sequence };
+    assert!(replay.between(at(0), at(5), &mut Rope::new()).is_none());
+    assert!(replay.between(at(1), at(5), &mut effects).is_some());
+    assert_eq!(effects.copied(), [2, 3, 4, 5]);
 }
 
 #[test]

@@ -84,11 +84,11 @@ impl Links {
             }
         }
         let link = Arc::clone(link);
-        node.store().change_each(move |_, partition| {
+        node.store().change_each(move |id, partition| {
             let Some(primary) = partition.as_primary_mut() else { return };
             for copy in primary.copies.iter_mut() {
                 if copy.link().is_some_and(|present| Arc::ptr_eq(present, &link)) {
-                    copy.unlink();
+                    copy.unlink(id);
                 }
             }
         });

@@ -13,6 +13,8 @@ pub mod copies;
 pub mod progress;
 mod feed;
 mod outbox;
+mod in_flight;
+mod replay;
 pub mod primary;
 pub mod waits;
 pub mod stopwatch;

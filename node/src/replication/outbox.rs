@@ -1,17 +1,20 @@
 //! Messages of one link that wait to be written.
 //!
 //! For: giving each its position, gathering them into frames, and keeping a partition's order across the two lanes.
-//! Not here: why there are lanes, the lock, and acknowledgements (`link`).
+//! Not here: why there are lanes, the lock, and acknowledgements (`link`); frames that were taken (`in_flight`).
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 
 use super::answer::Acknowledged;
 use super::credit::{Credit, Pause};
+use super::in_flight::{IN_FLIGHT_BYTES_MAX, InFlight};
 use super::link::{Lane, Place};
 use super::message::Message;
+use super::replay::{Replay, Salvage};
 
 /// Bytes of messages after which a new frame begins, bytes: a frame is acknowledged as a whole, so small
 /// beside what an answer can wait for.
@@ -19,7 +22,7 @@ pub(super) const FRAME_BYTES: usize = 1 << 20;
 /// The same, for small messages of the large lane.
 const SHARED_FRAME_BYTES: usize = 16 << 10;
 
-/// Both lanes. On a broken link a message gets its position, and is not kept.
+/// Both lanes.
 #[derive(Default)]
 pub(super) struct Outbox {
     /// What becomes one frame each, with the position of its last message.
@@ -28,9 +31,12 @@ pub(super) struct Outbox {
     spare: Rope,
     small_bytes: usize,
     small_last: u64,
+    small_in_flight: InFlight,
     large: VecDeque<LargeFrame>,
     large_bytes: usize,
     large_last: u64,
+    large_in_flight: InFlight,
+    salvage: Salvage,
     /// Partitions whose last message went to the large lane, with its position there.
     in_large: HashMap<PartitionId, u64>,
     /// Of large writes.
@@ -50,6 +56,8 @@ struct LargeFrame {
     /// The position in the small lane that must be taken before.
     after: u64,
     messages: Rope,
+    /// All of them are of streams, which begin anew after a break.
+    is_streamed: bool,
 }
 
 pub(super) fn written(message: &Message<&Rope>) -> Rope {
@@ -59,12 +67,9 @@ pub(super) fn written(message: &Message<&Rope>) -> Rope {
 }
 
 impl Outbox {
-    pub fn append_small(&mut self, message: &Message<&Rope>, is_broken: bool) -> Place {
+    pub fn append_small(&mut self, message: &Message<&Rope>) -> Place {
         self.small_last += 1;
         let place = Place { lane: Lane::Small, position: self.small_last };
-        if is_broken {
-            return place;
-        }
         if self.small.back().is_none_or(|(_, frame)| frame.len() >= FRAME_BYTES) {
             self.small.push_back((place.position, std::mem::take(&mut self.spare)));
         }
@@ -77,27 +82,25 @@ impl Outbox {
     }
 
     /// Appends a message that is written already, as a frame of its own.
-    pub fn append_frame(&mut self, partition: PartitionId, messages: Rope, is_broken: bool) -> Place {
+    pub fn append_frame(&mut self, message: &Message<&Rope>, messages: Rope) -> Place {
         self.large_last += 1;
         let (last, after) = (self.large_last, self.small_last);
-        if !is_broken {
-            self.in_large.insert(partition, last);
-            self.large_bytes += messages.len();
-            self.large.push_back(LargeFrame { last, after, messages });
-        }
+        self.in_large.insert(message.partition, last);
+        self.large_bytes += messages.len();
+        self.large.push_back(LargeFrame { last, after, messages, is_streamed: message.is_streamed() });
         Place { lane: Lane::Large, position: last }
     }
 
     /// Appends a small message that must not overtake a large one.
-    pub fn append_large(&mut self, message: &Message<&Rope>, is_broken: bool) -> Place {
+    pub fn append_large(&mut self, message: &Message<&Rope>) -> Place {
         let has_room = |frame: &&mut LargeFrame| frame.messages.len() < SHARED_FRAME_BYTES;
-        let Some(frame) = self.large.back_mut().filter(has_room).filter(|_| !is_broken) else {
-            return self.append_frame(message.partition, written(message), is_broken);
+        let Some(frame) = self.large.back_mut().filter(has_room) else {
+            return self.append_frame(message, written(message));
         };
         self.large_last += 1;
         let before = frame.messages.len();
         message.encode(&mut frame.messages);
-        (frame.last, frame.after) = (self.large_last, self.small_last);
+        (frame.last, frame.after, frame.is_streamed) = (self.large_last, self.small_last, false);
         self.large_bytes += frame.messages.len() - before;
         self.in_large.insert(message.partition, self.large_last);
         Place { lane: Lane::Large, position: self.large_last }
@@ -119,20 +122,42 @@ impl Outbox {
     }
 
     /// The next small frame, with the position of its last message.
-    pub fn take_small(&mut self) -> Option<(u64, Rope)> {
-        self.small.pop_front().inspect(|(_, frame)| self.small_bytes -= frame.len())
+    pub fn take_small(&mut self) -> Option<(u64, Arc<Rope>)> {
+        let (last, frame) = self.small.pop_front()?;
+        self.small_bytes -= frame.len();
+        let (frame, room) = self.small_in_flight.keep(last, frame);
+        self.spare = room;
+        Some((last, frame))
     }
 
     /// The next large one, unless it would overtake a small message behind position `small_taken`.
     pub fn take_large(&mut self, small_taken: u64) -> Option<(u64, Rope)> {
-        let frame = self.large.pop_front_if(|frame| frame.after <= small_taken)?;
+        let mut frame = self.large.pop_front_if(|frame| frame.after <= small_taken)?;
         self.large_bytes -= frame.messages.len();
-        Some((frame.last, frame.messages))
+        if frame.is_streamed || frame.messages.len() > IN_FLIGHT_BYTES_MAX {
+            return Some((frame.last, frame.messages));
+        }
+        let mut shared = Rope::new();
+        frame.messages.take_pieces().into_iter().for_each(|piece| shared.push_held_from(0, piece));
+        self.large_in_flight.keep(frame.last, shared.clone());
+        Some((frame.last, shared))
     }
 
-    /// Keeps the room of a small frame for the next one.
-    pub fn give_back(&mut self, empty: Rope) {
-        self.spare = empty;
+    /// The peer has these frames.
+    pub fn acknowledge(&mut self, acknowledged: Acknowledged) {
+        self.small_in_flight.acknowledge(acknowledged.small);
+        self.large_in_flight.acknowledge(acknowledged.large);
+    }
+
+    /// The effects of a partition that the peer may lack. It empties both lanes, so no frame may be taken afterwards: its
+    /// acknowledgement would be one of those before it.
+    pub fn salvage(&mut self, partition: PartitionId) -> Option<Replay> {
+        let sent = self.small_in_flight.drain().chain(self.large_in_flight.drain());
+        let small = self.small.drain(..).map(|(_, frame)| frame);
+        let large = self.large.drain(..).filter(|frame| !frame.is_streamed).map(|frame| frame.messages);
+        sent.chain(small).chain(large).for_each(|frame| self.salvage.add(frame));
+        (self.small_bytes, self.large_bytes) = (0, 0);
+        self.salvage.take(partition)
     }
 
     /// What waits in a lane, bytes.

@@ -68,8 +68,10 @@ pub struct Sent {
 /// What is sent to a copy that is not in step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece {
-    /// All that it lacks.
+    /// The state of all that it lacks.
     Repair,
+    /// The effects that it lacks.
+    Replay,
     /// The first chunk of a stream.
     FirstChunk,
     /// Another chunk.
@@ -355,6 +357,14 @@ impl Primary {
                     let place = link.append(&Message { partition, era, body });
                     copy.goes_live(link, place);
                     return Some(Sent { what: Piece::Repair, bytes: states.len(), keys, place });
+                }
+                let mut effects = Rope::new();
+                if let Some((replay, now)) = copy.replay.as_ref().zip(history.position())
+                    && let Some(body) = replay.between(standing.position, now, &mut effects)
+                {
+                    let place = link.append_as(&Message { partition, era, body }, true);
+                    copy.goes_live(link, place);
+                    return Some(Sent { what: Piece::Replay, bytes: effects.len(), keys: 0, place });
                 }
                 copy.begin_stream(partition, era, &link);
                 if copy.may_wait_for_room() {

@@ -93,7 +93,8 @@ async fn run_link(node: &Arc<Node>, link: &Arc<Link>, connection: PeerConnection
 async fn until_mute(node: &Node, link: &Link) {
     let (mut seen, mut mute) = (None, 0);
     while mute < MUTE_TIMEOUTS {
-        tokio::time::sleep(node.config().cluster.replica_timeout.max(MUTE_LOOK_MIN)).await;
+        let look = node.config().cluster.replica_timeout.max(MUTE_LOOK_MIN);
+        tokio::time::sleep(look).await;
         let signs = (!link.is_settled()).then(|| (link.heard(), link.progress()));
         mute = if signs.is_some() && signs == seen { mute + 1 } else { 0 };
         seen = signs;
@@ -112,17 +113,9 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
         let is_idle = small.is_none();
         if let Some((last, messages)) = small {
             let count = HEADER_BYTES + messages.len();
-            if messages.is_flat() {
-                writer
-                    .write_parts(MESSAGES, &[&header(node, last), messages.copied()])
-                    .await
-                    .map_err(text)?;
-                link.give_back(messages);
-            } else {
-                let pieces = frame_body(node, last, messages);
-                let slices: SmallVec<[&[u8]; 4]> = pieces.iter().map(|piece| &piece[..]).collect();
-                writer.write_parts(MESSAGES, &slices).await.map_err(text)?;
-            }
+            let header = header(node, last);
+            let slices: SmallVec<[&[u8]; 4]> = [&header[..]].into_iter().chain(messages.slices()).collect();
+            writer.write_parts(MESSAGES, &slices).await.map_err(text)?;
             link.note_written(written, count);
             node.stats.of(worker_number()).add(Counter::ReplicationBytesOut, count as u64);
             written.position = last;

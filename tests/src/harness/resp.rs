@@ -144,6 +144,16 @@ impl Connection {
         number.unwrap_or_else(|| panic!("no {name} in {told}"))
     }
 
+    /// The values of a metric that counts, one for each set of labels.
+    ///
+    /// # Panics
+    /// When there is no answer.
+    pub fn metric(&mut self, name: &str) -> Vec<u64> {
+        let page = self.call("KORUM METRICS").expect("METRICS").text();
+        let lines = page.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix([' ', '{']));
+        lines.filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect()
+    }
+
     /// One command given as byte strings.
     ///
     /// # Errors

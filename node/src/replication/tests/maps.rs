@@ -50,7 +50,7 @@ impl Sim {
             if let Some(primary) = self.nodes[wire.from].partition.as_primary_mut() {
                 let is_on =
                     |copy: &&mut PeerCopy| copy.link().is_some_and(|present| Arc::ptr_eq(present, link));
-                primary.copies.iter_mut().filter(is_on).for_each(PeerCopy::unlink);
+                primary.copies.iter_mut().filter(is_on).for_each(|copy| copy.unlink(PARTITION));
             }
         }
     }

@@ -135,7 +135,7 @@ impl Sim {
 fn i2_acknowledged_writes_are_on_every_holder_under_random_faults() {
     let seeds: u64 = std::env::var("KORUM_TEST_SCHEDULES").ok().and_then(|it| it.parse().ok()).unwrap_or(100);
     let first: u64 = std::env::var("KORUM_TEST_FIRST").ok().and_then(|it| it.parse().ok()).unwrap_or(0);
-    let mut counts = [0; 9];
+    let mut counts = [0; 10];
     for seed in first..first + seeds {
         let run = std::panic::catch_unwind(|| {
             let mut sim = Sim::new(seed);
@@ -144,23 +144,35 @@ fn i2_acknowledged_writes_are_on_every_holder_under_random_faults() {
                 sim.check();
             }
             sim.rest();
-            let [repaired, streamed, parts] = sim.sent;
+            let [repaired, streamed, parts, replays] = sim.sent;
             let (small, large, passed) = (sim.small, sim.large, sim.passed);
-            [sim.answered, sim.cutovers, small, large, passed, repaired, streamed, parts, sim.recalled]
+            [
+                sim.answered,
+                sim.cutovers,
+                small,
+                large,
+                passed,
+                repaired,
+                streamed,
+                parts,
+                replays,
+                sim.recalled,
+            ]
         });
         let Ok(run) = run else { panic!("with seed {seed}") };
         counts.iter_mut().zip(run).for_each(|(count, of_run)| *count += of_run);
     }
-    let [answered, cutovers, small, large, passed, repaired, streamed, parts, recalled] = counts;
+    let [answered, cutovers, small, large, passed, repaired, streamed, parts, replays, recalled] = counts;
     println!("{seeds} schedules, {answered} answers, {cutovers} cutovers");
     println!("{repaired} copies were repaired, {streamed} streamed, with {parts} parts of collections");
-    println!("{recalled} copies were taken up from an earlier run");
+    println!("{recalled} copies were taken up from an earlier run, {replays} were sent effects again");
     println!("{small} small frames, {large} large ones, {passed} small ones between their pieces");
     assert!(answered as u64 > 20 * seeds, "the schedules hardly answer anything: {answered}");
     assert!(cutovers as u64 > seeds, "the schedules hardly move anything: {cutovers}");
     assert!(large as u64 > seeds, "the schedules hardly send anything large: {large}");
     assert!(repaired as u64 > seeds, "the schedules hardly repair anything: {repaired}");
     assert!(streamed as u64 > seeds, "the schedules hardly stream anything: {streamed}");
+    assert!(8 * replays as u64 > seeds, "the schedules hardly replay anything: {replays}");
     assert!(8 * recalled as u64 > seeds, "the schedules hardly save anything: {recalled}");
     assert!(parts as u64 > 10 * seeds, "the schedules hardly send anything in parts: {parts}");
     assert!(4 * passed as u64 > seeds, "hardly anything passes between pieces: {passed}");

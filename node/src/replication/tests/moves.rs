@@ -43,7 +43,7 @@ impl Sim {
         let (era, mut ready, mut streamed) = (primary.era, Vec::<&plan::Task>::new(), Vec::new());
         for copy in primary.copies.iter_mut() {
             if copy.link().is_some_and(|link| link.is_broken()) {
-                copy.unlink();
+                copy.unlink(PARTITION);
             }
             if copy.link().is_none()
                 && let Some(link) = book.link(copy.node, copy.incarnation)

@@ -22,7 +22,7 @@ impl Sim {
             return;
         }
         if let Some((last, messages)) = wire.link.try_take() {
-            wire.frames.push_back((speaking, Lane::Small, last, messages.into_bytes()));
+            wire.frames.push_back((speaking, Lane::Small, last, messages.flat().into_owned().into()));
             self.passed += usize::from(wire.cut.is_some());
         } else if wire.cut.is_none()
             && let Some((last, messages)) = wire.link.try_take_large()

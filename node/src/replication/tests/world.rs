@@ -134,15 +134,16 @@ pub(super) struct Sim {
     pub(super) small: usize,
     pub(super) large: usize,
     pub(super) passed: usize,
-    /// Copies that were repaired, that were streamed, and parts of large collections.
-    pub(super) sent: [usize; 3],
+    /// Copies that were repaired, that were streamed, parts of large collections, and replays.
+    pub(super) sent: [usize; 4],
 }
 
-pub(super) fn count(sent: &mut [usize; 3], now: Option<Sent>) {
+pub(super) fn count(sent: &mut [usize; 4], now: Option<Sent>) {
     match now.map(|sent| sent.what) {
         Some(Piece::Repair) => sent[0] += 1,
         Some(Piece::FirstChunk) => sent[1] += 1,
         Some(Piece::Part) => sent[2] += 1,
+        Some(Piece::Replay) => sent[3] += 1,
         Some(Piece::NextChunk) | None => {}
     }
 }
@@ -279,7 +280,7 @@ impl Sim {
             small: 0,
             large: 0,
             passed: 0,
-            sent: [0; 3],
+            sent: [0; 4],
         };
         for at in 0..NODES {
             let view = Arc::clone(&sim.views[0]);
