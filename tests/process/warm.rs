@@ -63,6 +63,29 @@ fn a_node_that_starts_with_more_than_its_limit_evicts_though_nobody_writes() {
 }
 
 #[test]
+fn nodes_that_are_started_again_while_there_is_no_quorum_keep_their_copies() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(5, &["--partitions", "256", "--replication", "4"]);
+    wait::so("five voters", || cluster.status(0).is_ok_and(|status| status["voters"] == 5));
+    load_keys(&cluster, 1_000);
+    (0..3).for_each(|index| cluster.kill(index));
+    wait::so("there is no quorum", || (3..5).all(|index| cluster.status(index).is_err()));
+    assert!(cluster.terminate_all());
+    (3..5).for_each(|index| cluster.launch_again(index, false));
+    // Longer than a leader waits for a node that is back.
+    std::thread::sleep(Duration::from_secs(4));
+    let gone = |cluster: &Cluster| -> usize {
+        (0..5).map(|at| cluster.log(at).matches("a node is gone").count()).sum()
+    };
+    let before = gone(&cluster);
+    cluster.launch_again(0, false);
+    wait::so("a node is marked down", || gone(&cluster) > before);
+    (1..3).for_each(|index| cluster.launch_again(index, false));
+    cluster.wait_ready(PATIENCE);
+    assert_loaded(&cluster, 3, 1_000);
+}
+
+#[test]
 fn a_damaged_file_is_told_of_and_left_alone() {
     let _alone = alone();
     let mut cluster = Cluster::start(2);

@@ -305,8 +305,8 @@ impl Watch {
         decisions
     }
 
-    /// What others hold too does not wait for who rests. So it is known first who of the `others` is there, and who has said
-    /// that it rests comes last: one that is marked down a moment later would have been left as the only holder.
+    /// What others hold too does not wait for who rests. So it is known first who of the `others` is there, and who is back, or
+    /// has said that it rests, comes last: one that is marked down a moment later would have been left as the only holder.
     fn leave_resting_for_last(
         &self,
         decisions: &mut Vec<Decision>,
@@ -315,9 +315,11 @@ impl Watch {
         now: Tick,
     ) {
         let rank = |decision: &Decision| match decision {
-            Decision::MarkDown { node, why: Why::Rests, .. } => {
-                1 + u8::from(self.met.get(node).is_some_and(|met| met.rests))
-            }
+            Decision::MarkDown { node, incarnation, why: Why::Rests } => match self.met.get(node) {
+                Some(met) if met.rests => 3,
+                Some(met) if met.incarnation > *incarnation => 2,
+                _ => 1,
+            },
             Decision::MarkDown { .. } => 0,
             Decision::Exclude { .. } | Decision::GiveUp { .. } => u8::MAX,
         };
@@ -386,7 +388,8 @@ impl Watch {
             return Some(why).filter(|_| !may_hear);
         };
         let is_back = met.incarnation > incarnation;
-        if is_back && now.since(met.since) < BACK {
+        // Nobody can register while there is no leader.
+        if is_back && now.since(met.since.max(self.observing_since)) < BACK {
             return None;
         }
         Some(if (is_back || met.rests) && why != Why::Left { Why::Rests } else { why })

@@ -208,6 +208,19 @@ fn who_rests_is_marked_down_when_it_is_known_who_else_is_there() {
 }
 
 #[test]
+fn who_came_back_long_before_there_was_a_leader_has_time_to_register_and_outlasts_who_did_not() {
+    let mut world = World::new();
+    world.map = map_of(3);
+    world.watch.was_stopped = true;
+    world.watch.meet(TWO, RUN.next(), 11, Tick(0));
+    world.watch.gone(TWO, RUN, world.now);
+    assert_eq!(world.run(BACK.as_millis() as u64 - 10, |world| assert!(world.beat(3))), None);
+    world.watch.gone(NodeId(3), RUN, world.now + Duration::from_millis(1));
+    let presumed = Decision::MarkDown { node: NodeId(3), incarnation: RUN, why: Why::Rests };
+    assert_eq!(world.run(3000, |_| ()).unwrap().1, presumed);
+}
+
+#[test]
 fn another_proof_that_it_is_gone_does_not_put_that_off() {
     let mut world = World::new();
     world.watch.meet(TWO, RUN, 11, Tick(0));
