@@ -150,6 +150,7 @@ fn lead(shared: &Arc<Shared>) {
             me: shared.me(),
             map: &view.map,
             holds: &|node| view.holds(node),
+            holds_alone: &|node| has_only_copies(&view, node),
             heard: &|node, incarnation| leading.watch.has_heard(node, incarnation, view.map.membership_epoch),
             spoken: &|node, incarnation| match node {
                 _ if node == shared.me() => Some(*shared.local.versions().end()),

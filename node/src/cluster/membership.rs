@@ -56,6 +56,8 @@ pub struct Situation<'a> {
     pub map: &'a ClusterMap,
     /// Whether a node holds any partition.
     pub holds: &'a dyn Fn(NodeId) -> bool,
+    /// Whether it holds one that no other living node does.
+    pub holds_alone: &'a dyn Fn(NodeId) -> bool,
     /// Whether a heartbeat of this run arrived at this leader.
     pub heard: &'a dyn Fn(NodeId, Incarnation) -> bool,
     /// The version of the peer protocol that this run speaks, if that is known.
@@ -164,7 +166,9 @@ fn choose_voters(situation: &Situation<'_>) -> BTreeSet<NodeId> {
         .collect();
     // One voter that has been away for long, or leaves, gives its place to a node that is there.
     let away = chosen.iter().find(|node| *node != me && is_lost(node));
-    let away = away.or_else(|| chosen.iter().find(|node| !belongs(node))).copied();
+    // Not the only one while it has only copies: the loss of an empty newcomer would put them out of reach for ever.
+    let may_leave = |node: &&NodeId| !belongs(node) && (wanted > 1 || !(situation.holds_alone)(**node));
+    let away = away.or_else(|| chosen.iter().find(may_leave)).copied();
     if let Some(away) = away
         && !candidates.is_empty()
         && chosen.len() >= wanted

@@ -29,6 +29,7 @@ fn step_after(
         me: NodeId(1),
         map,
         holds,
+        holds_alone: holds,
         heard: &|_, _| true,
         down_for: &|_| down_for,
         raft: &Voters { voters, learners },
@@ -121,6 +122,14 @@ fn a_leader_that_leaves_gives_its_vote_up_before_any_that_stays() {
     assert_eq!(step(&map, &[2, 3], &is_empty), Some(Step::SetVoters(set([2]))));
     record_of(&mut map, 3).liveness = Liveness::Down { excluded: false };
     assert_eq!(step(&map, &[1, 2, 3], &is_empty), Some(Step::SetVoters(set([1, 2]))), "3 cannot vote");
+}
+
+#[test]
+fn the_only_vote_stays_with_the_only_copies() {
+    let mut map = map_of(2);
+    record_of(&mut map, 1).membership = Membership::Leaving;
+    assert_eq!(voters_after(&map, &[1]), None);
+    assert_eq!(step(&map, &[1], &|node| node != NodeId(1)), Some(Step::SetVoters(set([2]))));
 }
 
 #[test]
