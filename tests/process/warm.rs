@@ -86,6 +86,24 @@ fn nodes_that_are_started_again_while_there_is_no_quorum_keep_their_copies() {
 }
 
 #[test]
+fn where_losses_are_refused_an_empty_node_does_not_displace_the_only_copies() {
+    let _alone = alone();
+    let mut cluster =
+        Cluster::start_with(2, &["--partitions", "64", "--replication", "1", "--loss-policy", "refuse"]);
+    load_keys(&cluster, 500);
+    assert!(cluster.terminate(1));
+    let (mounted, away) = (cluster.directory(1).to_owned(), cluster.directory(1).with_extension("away"));
+    fs::rename(&mounted, &away).expect("its directory");
+    cluster.launch_again(1, false);
+    wait::so("it is refused", || cluster.log(1).contains("holds what no other node does"));
+    cluster.kill(1);
+    fs::remove_dir_all(&mounted).and_then(|()| fs::rename(&away, &mounted)).expect("its directory");
+    cluster.launch_again(1, false);
+    cluster.wait_ready(PATIENCE);
+    assert_loaded(&cluster, 0, 500);
+}
+
+#[test]
 fn a_damaged_file_is_told_of_and_left_alone() {
     let _alone = alone();
     let mut cluster = Cluster::start(2);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::apply::SETTING_VERSION;
-use korum_protocol::map::{ClusterMap, Liveness, MapChange, Refusal, Registration};
+use korum_protocol::map::{ClusterMap, Liveness, LossPolicy, MapChange, Refusal, Registration, View};
 use korum_protocol::peer::message::{
     ControlReply, ControlRequest, EVIDENCE_MAX, Evidence, Heartbeat, HeartbeatReply, LeaderHint, Purpose,
 };
@@ -192,6 +192,9 @@ async fn join(shared: &Shared, node: NodeId, registration: Registration) -> Cont
         };
     }
     let address = peer_address(&registration.addresses);
+    if let Some(refusal) = displaces_only_copies(&view, &address) {
+        return ControlReply::Refused(refusal);
+    }
     if let Some(refusal) = unreachable(shared, node, &address).await {
         return refusal;
     }
@@ -216,6 +219,18 @@ async fn join(shared: &Shared, node: NodeId, registration: Registration) -> Cont
         Ok(epoch) => ControlReply::Joined { cluster_id, epoch },
         Err(error) => failed(shared, error),
     }
+}
+
+/// A new node at the address of another one tells that its disk is lost. It may as well not be mounted: where losses are
+/// refused, an operator decides.
+fn displaces_only_copies(view: &View, address: &str) -> Option<Refusal> {
+    let mut nodes = view.map.nodes.iter().filter(|_| view.map.loss_policy == LossPolicy::Refuse);
+    let (former, _) = nodes
+        .find(|(node, record)| peer_address(&record.addresses) == address && has_only_copies(view, **node))?;
+    Some(Refusal::Forbidden(format!(
+        "node {former} had this address, and holds what no other node does: start it with its data directory, or \
+         give that up with KORUM FORGET {former}"
+    )))
 }
 
 /// A join that is under way, until it has ended or whoever asked has gone: its answer is dropped with the connection.
