@@ -127,6 +127,16 @@ fn a_node_that_was_started_alone_joins_later_unless_it_holds_keys() {
 }
 
 #[test]
+fn the_node_that_is_joined_later_keeps_its_users_though_it_is_empty() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_apart(2);
+    assert!(cluster.client(0).call("ACL SETUSER app on nopass").expect("ACL").is_ok());
+    cluster.launch_to_join(1);
+    wait_together(&cluster, &[0, 1]);
+    assert!(cluster.client(1).call("ACL USERS").expect("ACL").items().contains(&Reply::from("app")));
+}
+
+#[test]
 fn a_node_that_is_killed_when_it_has_just_met_another_goes_on_joining() {
     let _alone = alone();
     let mut cluster = Cluster::start_apart(2);

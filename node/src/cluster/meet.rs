@@ -70,8 +70,8 @@ impl Drop for Turn {
 }
 
 /// Brings this node and the one at `address` into one cluster: returns when one of the two has begun to join, or both
-/// are in the same already. `address` is of a peer port if `is_peer_port`, else of any port. `yields`: if the other one
-/// holds keys, this node may be the one that joins.
+/// are in the same already. `address` is of a peer port if `is_peer_port`, else of any port. `yields`: this node is the one
+/// that joins, or none does.
 pub(super) async fn meet(
     shared: Arc<Shared>,
     address: String,
@@ -92,7 +92,7 @@ pub(super) async fn meet(
     }
 }
 
-/// Does what `--join` asks of a node that is a cluster of its own since an earlier start, as `CLUSTER MEET` would; says
+/// Does what `--join` asks of a node that is a cluster of its own since an earlier start; says
 /// why if that cannot be. What passes by itself is tried for `limit`.
 pub(super) async fn join_late(shared: Arc<Shared>, seeds: Vec<String>, limit: Duration) {
     let end = shared.clock.now() + limit;
@@ -150,13 +150,14 @@ async fn attempt(
         let _ = dial(&shared.local, &peer, Some(node), Purpose::Control, DIAL).await;
         return Ok(());
     }
-    let request = ControlRequest::Meet { seeds: seeds(shared), databases: shared.about.databases };
+    let seeds = if yields { Vec::new() } else { seeds(shared) };
+    let request = ControlRequest::Meet { seeds, databases: shared.about.databases };
     let reply = exchange(&mut connection, &request, GIVE_UP).await.map_err(|why| unreachable(&why))?;
     match reply {
         ControlReply::Noted => Ok(()),
+        // One that is busy may be about to join this one.
         ControlReply::CannotMeet(why)
-            if is_alone(shared)
-                && (why == CannotMeet::NotAlone || (yields && why == CannotMeet::HasKeys)) =>
+            if is_alone(shared) && (why == CannotMeet::NotAlone || yields && why != CannotMeet::Busy) =>
         {
             give_up(turn, vec![peer]).await.map_err(|why| explain(&why, "this node", "another node"))
         }
@@ -177,8 +178,8 @@ fn explain(why: &CannotMeet, who: &str, other: &str) -> MeetError {
             MeetError::Passing(format!("{who} has just become a member of a cluster of several nodes"))
         }
         CannotMeet::HasKeys => MeetError::Refused(format!(
-            "{who} holds keys, which it would lose by joining: FLUSHALL there first, or, if {other} is alone and \
-             empty, send CLUSTER MEET to {who} with the address of {other}"
+            "{who} holds keys or functions, which it would lose by joining: FLUSHALL and FUNCTION FLUSH there \
+             first, or, if {other} is alone and empty, send CLUSTER MEET to {who} with the address of {other}"
         )),
         CannotMeet::Busy => {
             MeetError::Passing(format!("{who} starts, or is about to join or to take in another node"))
@@ -206,8 +207,11 @@ fn is_alone(shared: &Shared) -> bool {
     shared.view().is_some_and(|view| view.map.nodes.len() == 1 && view.map.nodes.contains_key(&shared.me()))
 }
 
-/// Answers a node that wants this one to join its cluster.
+/// Answers a node that wants this one to join its cluster; one without `seeds` only wants to know whether it is busy.
 pub(super) async fn asked(shared: &Arc<Shared>, from: NodeId, seeds: Vec<String>) -> ControlReply {
+    if Turn::is_taken(shared) {
+        return ControlReply::CannotMeet(CannotMeet::Busy);
+    }
     let is_valid = |seed: &String| seed.len() <= ADDRESS_BYTES_MAX && !seed.contains(['\r', '\n']);
     if seeds.is_empty() || seeds.len() > SEEDS_MAX || !seeds.iter().all(is_valid) {
         return ControlReply::CannotMeet(CannotMeet::Unreachable {
@@ -231,12 +235,6 @@ async fn give_up_to(shared: Arc<Shared>, from: NodeId, seeds: Vec<String>) -> Re
     if let Err(error) = dialed {
         return Err(CannotMeet::Unreachable { address: seeds[0].clone(), why: error.to_string() });
     }
-    if !is_alone(&shared) {
-        return Err(CannotMeet::NotAlone);
-    }
-    if holds_keys(&shared)? {
-        return Err(CannotMeet::HasKeys);
-    }
     give_up(turn, seeds).await
 }
 
@@ -247,6 +245,9 @@ fn holds_keys(shared: &Shared) -> Result<bool, CannotMeet> {
 /// Gives this node's own cluster up; when this returns `Ok`, the directory says so, and the node is about to begin anew.
 async fn give_up(turn: Turn, seeds: Vec<String>) -> Result<(), CannotMeet> {
     let shared = Arc::clone(&turn.0);
+    if is_alone(&shared) && holds_keys(&shared)? {
+        return Err(CannotMeet::HasKeys);
+    }
     {
         let mut leading = lock(&shared.leading);
         if !is_alone(&shared) {

@@ -219,7 +219,8 @@ pub enum ControlRequest {
     WhoLeads,
     /// To a node that is alone and empty: give your own cluster up and join the one that is found there.
     Meet {
-        /// Peer addresses of its members as `host:port`, the sender's first; 1 to [`SEEDS_MAX`].
+        /// Peer addresses of its members as `host:port`, the sender's first; up to [`SEEDS_MAX`]. None from a node that would
+        /// rather join: it does unless the answer is a refusal, or [`CannotMeet::Busy`].
         seeds: Vec<String>,
         /// How many databases the clients of the sender choose from.
         databases: u16,
