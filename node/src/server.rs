@@ -141,13 +141,14 @@ async fn live(
         }),
         recall,
     };
-    let met = Cluster::seeds_in(&config.storage.dir)?;
-    let has_met = !met.is_empty();
-    let options = options(config, tls, met);
+    let options = options(config, tls, Cluster::seeds_in(&config.storage.dir)?);
     let cluster = tokio::select! {
         cluster = Cluster::start(options, clock.clone(), callbacks) => match cluster {
-            // Where it was told to join, somebody joined another cluster first.
-            Err(StartError::ClusterGone) if has_met => return Ok(End::Anew),
+            // Where it was told to join, somebody joined another cluster first, or re-formed the quorum.
+            Err(error @ StartError::ClusterGone) => {
+                tracing::warn!(%error, "this node begins again");
+                return Ok(End::Anew);
+            }
             cluster => cluster?,
         },
         () = signals.asked() => {

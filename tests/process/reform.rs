@@ -93,3 +93,19 @@ fn a_lost_quorum_is_re_formed_by_one_command_and_the_lost_nodes_stay_outside() {
     let value = cluster.client(1).call("GET after:3").expect("GET");
     assert_eq!(value, Reply::from("1"));
 }
+
+#[test]
+fn a_node_that_waits_to_join_does_so_when_the_quorum_is_re_formed() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(3, &["--partitions", "64"]);
+    wait::so("three voters", || cluster.status(0).is_ok_and(|status| status["voters"] == 3));
+    (0..2).for_each(|lost| cluster.kill(lost));
+    wait::so("there is no quorum", || cluster.status(2).is_err());
+    let new = cluster.add();
+    wait::so("it waits", || cluster.log(new).contains("cannot join yet"));
+    let mut survivor = cluster.client(2);
+    survivor.patience(LIMIT).expect("a timeout");
+    wait::so("the quorum is re-formed", || survivor.call(COMMAND).expect("a reply").error().is_none());
+    cluster.wait_ready(PATIENCE);
+    assert!(cluster.client(new).call("SET k v").expect("SET").is_ok());
+}
