@@ -294,6 +294,14 @@ impl<'a> EntryRef<'a> {
         self.wide_hash()?.view().next_deadline()
     }
 
+    /// Whether fields have ended before `now_ms`, or had by a clock that was set back since.
+    #[must_use]
+    #[inline]
+    pub fn has_ended_fields(self, now_ms: u64) -> bool {
+        let hash = self.wide_hash().map(Hash::view);
+        hash.is_some_and(|hash| hash.next_deadline().is_some_and(|first| now_ms > first || hash.hidden() > 0))
+    }
+
     /// The earliest deadline of the key and its fields, Unix ms; `u64::MAX` if there is none.
     #[must_use]
     pub fn first_due(self) -> u64 {

@@ -195,7 +195,7 @@ impl Keyspace {
         let slot = self.table.find(place.position, place.key)?;
         let entry = self.table.get(slot);
         if !entry.is_expired(now_ms) {
-            if entry.field_deadline_ms().is_some_and(|deadline| now_ms > deadline) {
+            if entry.has_ended_fields(now_ms) {
                 // A command may look once for each of its arguments.
                 let most = if effects.steps() < FIELDS_AT_ONCE { FIELDS_AT_ONCE } else { 0 };
                 self.end_fields(place, now_ms, most, effects);

@@ -175,3 +175,17 @@ fn a_command_that_looks_for_each_field_removes_few_that_have_ended() {
     assert_eq!(bench.count, 64);
     bench.expect(&[("HRANDFIELD h -2", "*2|$5|stays|$5|stays|"), ("HLEN h", ":1|")]);
 }
+
+#[test]
+fn a_field_that_is_written_after_the_clock_was_set_back_is_there() {
+    for count in [1, 1000] {
+        let (mut bench, fields) =
+            (Bench::new(), String::from_iter((0..count).map(|field| format!(" {field}"))));
+        bench.words(&format!("HSET h stays{} v", fields.replace(' ', " v ")));
+        bench.words(&format!("HPEXPIRE h 1 FIELDS {count}{fields}"));
+        bench.now_ms += 60_000;
+        bench.expect(&[("HLEN h", ":1|")]);
+        bench.now_ms -= 60_000;
+        bench.expect(&[("HSETEX h EX 30 FIELDS 1 new 5", ":1|"), ("HGET h new", "$1|5|")]);
+    }
+}

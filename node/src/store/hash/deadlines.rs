@@ -66,6 +66,10 @@ impl Deadlines {
             self.fields.unpack();
         }
         self.hidden -= usize::from(self.hides(field));
+        if self.hidden == 0 {
+            // The clock may have been set back since.
+            self.now_ms = 0;
+        }
         match deadline_ms.and_then(|deadline| Score::new(deadline as f64)) {
             Some(score) => {
                 self.fields.put(field, score);

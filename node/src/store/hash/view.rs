@@ -105,7 +105,9 @@ impl<'a> HashRef<'a> {
         self.total() == 0
     }
 
-    fn hidden(self) -> usize {
+    /// Number of fields that had ended at the last look, and are not removed yet.
+    #[must_use]
+    pub fn hidden(self) -> usize {
         self.deadlines.map_or(0, Deadlines::hidden)
     }
 
