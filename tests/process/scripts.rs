@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::Reply;
+use korum_tests::harness::resp::{Reply, request};
 use korum_tests::harness::wait;
 
 const MOVE: &str = "local n = tonumber(ARGV[1]) redis.call('decrby', KEYS[1], n) redis.call('incrby', KEYS[2], n) \
@@ -148,4 +148,23 @@ fn a_long_script_travels_to_its_primary_once_or_to_an_older_one_each_time() {
         assert_eq!(client.pipeline(&calls[1..2]).expect("a reply"), [Reply::Integer(21)]);
         assert_eq!(client.call_bytes(&[b"EVAL", b"", b"1", key.as_bytes()]).expect("EVAL"), Reply::Null);
     }
+}
+
+#[test]
+fn time_does_not_run_backwards_for_a_key_that_several_workers_serve() {
+    const SINCE: &[u8] = b"local t = redis.call('time') local now = t[1] * 1000 + math.floor(t[2] / 1000) \
+                           return now - (redis.call('getset', KEYS[1], now) or now)";
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--threads", "4"]);
+    let digest = cluster.client(0).call_bytes(&[b"SCRIPT", b"LOAD", SINCE]).expect("LOAD").text();
+    let calls = &request(&format!("EVALSHA {digest} 1 bucket")).repeat(1000);
+    std::thread::scope(|scope| {
+        for mut client in (0..8).map(|_| cluster.client(0)) {
+            scope.spawn(move || {
+                client.send(calls).expect("EVALSHA");
+                let least = (0..1000).map(|_| client.reply().expect("a reply").integer().expect("ms")).min();
+                assert!(least >= Some(0), "{least:?} ms");
+            });
+        }
+    });
 }

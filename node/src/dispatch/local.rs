@@ -120,8 +120,11 @@ impl Batch {
         let visit =
             Visit { command, id, spec, args, caller, into, known, may_take_long: self.turn.is_some() };
         let has_run = if let Some(turn) = self.turn.take() {
-            node.store().hold_for_long(turn, |held| self.execute_weighed(node, held, &visit))
-        } else if let Some(mut held) = node.store().lock_unless_occupied(id) {
+            node.store().hold_for_long(turn, |held| {
+                self.means.now_ms = node.clock().wall_ms();
+                self.execute_weighed(node, held, &visit)
+            })
+        } else if let Some(mut held) = self.lock_for(node, id, spec) {
             self.execute_weighed(node, &mut held, &visit)
         } else {
             self.wanted.get_or_insert(Wanted { partition: id, lengthy: None, need: None });
@@ -138,6 +141,16 @@ impl Batch {
         self.effects.end();
         self.discard_garbage(node);
         true
+    }
+
+    /// Locks a partition, unless it is occupied. The time is read anew if that took some, and for scripts and transactions:
+    /// another worker's may have just seen a later one, and for a key it must not run backwards.
+    #[inline]
+    fn lock_for<'n>(&mut self, node: &'n Node, id: PartitionId, spec: &CommandSpec) -> Option<Held<'n>> {
+        let at_once = if is_unit(spec.id) { None } else { node.store().try_lock(id) };
+        at_once.or_else(|| {
+            node.store().lock_unless_occupied(id).inspect(|_| self.means.now_ms = node.clock().wall_ms())
+        })
     }
 
     /// Hands on the large values that its commands have removed. To be called without any partition's lock.
