@@ -38,6 +38,8 @@ pub struct Load {
     pub evicted_keys: u64,
     /// Seconds since its process began.
     pub uptime_s: u64,
+    /// What its clock shows, Unix ms.
+    pub time_ms: u64,
     /// The partitions of which it is the primary and that have keys, by number.
     pub sizes: Vec<Size>,
 }
@@ -65,6 +67,7 @@ impl Load {
             commands_per_second: totals.commands_per_second as u64,
             evicted_keys: totals.get(Counter::Evicted),
             uptime_s: node.uptime().as_secs(),
+            time_ms: node.clock().wall_ms(),
             sizes,
         }
     }
@@ -80,7 +83,8 @@ impl Load {
             .raw("rebalance_bytes_per_second", self.rebalance_bytes_per_second)
             .raw("commands_per_second", self.commands_per_second)
             .raw("evicted_keys", self.evicted_keys)
-            .raw("uptime_s", self.uptime_s);
+            .raw("uptime_s", self.uptime_s)
+            .raw("time_ms", self.time_ms);
         if !each {
             return object.end();
         }
@@ -99,7 +103,7 @@ mod tests {
     fn partitions_are_summed_up_and_listed_if_asked_for() {
         let size = |partition, keys| Size { partition, keys, bytes: keys * 10, changes: 1 };
         let load = Load { used_bytes: 99, sizes: vec![size(3, 2), size(4095, 5)], ..Load::default() };
-        let sums = r#"{"keys":7,"bytes":70,"used_memory":99,"maxmemory":0,"rebalance_bytes_per_second":0,"commands_per_second":0,"evicted_keys":0,"uptime_s":0"#;
+        let sums = r#"{"keys":7,"bytes":70,"used_memory":99,"maxmemory":0,"rebalance_bytes_per_second":0,"commands_per_second":0,"evicted_keys":0,"uptime_s":0,"time_ms":0"#;
         assert_eq!(load.json(false), format!("{sums}}}"));
         assert_eq!(load.json(true), format!("{sums},\"partitions\":[[3,2,20,1],[4095,5,50,1]]}}"));
     }

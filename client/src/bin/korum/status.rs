@@ -4,6 +4,7 @@
 //! Not here: judging the state: the node that is asked does that, with its map and its lease.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use korum_protocol::id::NodeId;
 use serde_json::Value;
@@ -13,10 +14,12 @@ use crate::args::Access;
 use crate::cluster::{Cluster, host_port, short};
 use crate::failure::Failure;
 use crate::paper::{Cell, Column, Paint, Paper, Table};
-use crate::units::{bytes, count};
+use crate::units::{bytes, count, duration};
 
 /// More than three of four indices are holes: from then on placing takes four times the steps.
 const HOLES_SHARE: u64 = 4;
+/// Clocks that are further apart are told of, ms: the shortest time that most keys are given.
+const SKEW_MS_MAX: u64 = 1000;
 
 /// Asks and answers.
 ///
@@ -34,9 +37,11 @@ pub async fn run(access: &Access, paper: Paper) -> Result<Answer, Failure> {
 /// When the door does not answer.
 pub async fn ask(cluster: &mut Cluster) -> Result<Value, Failure> {
     let told = cluster.door.json(&["KORUM", "STATUS", "JSON"]).await?;
+    let asked = Instant::now();
     let (own, loads) =
         tokio::join!(cluster.ask_all(&["KORUM", "STATUS", "JSON"]), cluster.ask_all(&["KORUM", "LOAD"]));
     let mut status = merge(told, &own, &loads);
+    status["clock_skew_ms"] = skew_ms(&loads, asked.elapsed()).into();
     let indices = &cluster.view.map.indices;
     status["indices"] = indices.len().into();
     status["index_holes"] = indices.iter().filter(|index| index.is_none()).count().into();
@@ -58,6 +63,13 @@ fn merge(mut told: Value, own: &BTreeMap<NodeId, Value>, loads: &BTreeMap<NodeId
         }
     }
     told
+}
+
+/// How far the clocks of nodes are apart at least, which have all answered `within` some time.
+fn skew_ms(loads: &BTreeMap<NodeId, Value>, within: Duration) -> u64 {
+    let times = || loads.values().filter_map(|load| load["time_ms"].as_u64());
+    let spread = times().max().zip(times().min()).map_or(0, |(latest, earliest)| latest - earliest);
+    spread.saturating_sub(within.as_millis() as u64)
 }
 
 /// Everything is served, and has the copies that it should have.
@@ -103,6 +115,13 @@ pub fn text(status: &Value, paper: Paper) -> String {
         let advice = format!(
             "{} has no room for more copies or writes: raise its maxmemory, add a node, or delete keys",
             address(node)
+        );
+        facts.push(("advice", Cell::from(advice).painted(Paint::Warning)));
+    }
+    if let Some(skew) = status["clock_skew_ms"].as_u64().filter(|&skew| skew > SKEW_MS_MAX) {
+        let advice = format!(
+            "clocks of nodes are {} apart, so keys that move expire early or late: set them by NTP",
+            duration(skew as f64 / 1000.0)
         );
         facts.push(("advice", Cell::from(advice).painted(Paint::Warning)));
     }
@@ -154,10 +173,7 @@ fn table(status: &Value) -> Table {
             told("keys").into(),
             memory(number("used_memory"), number("maxmemory")),
             told("lag_effects").into(),
-            number("uptime_s")
-                .map(|seconds| crate::units::duration(seconds as f64))
-                .unwrap_or_default()
-                .into(),
+            number("uptime_s").map(|seconds| duration(seconds as f64)).unwrap_or_default().into(),
         ]);
     }
     table
@@ -244,6 +260,16 @@ node      address         state   role    primary  copies     keys   memory  lag
         assert!(!text(&status, Paper::plain(200)).contains("advice"));
         status["nodes"][1]["maxmemory"] = (190 << 20).into();
         assert!(text(&status, Paper::plain(200)).contains("127.0.0.1:7002 has no room for more copies"));
+    }
+
+    #[test]
+    fn clocks_that_differ_are_told_of_and_slow_answers_are_not() {
+        let loads = [json!({"time_ms": 9000}), json!({}), json!({"time_ms": 4000})];
+        let (mut status, loads) = (status(), (1..).map(NodeId).zip(loads).collect());
+        for (within, is_told) in [(1, true), (6, false)] {
+            status["clock_skew_ms"] = skew_ms(&loads, Duration::from_secs(within)).into();
+            assert_eq!(text(&status, Paper::plain(200)).contains("clocks of nodes"), is_told);
+        }
     }
 
     #[test]
