@@ -63,9 +63,12 @@ impl Way {
 /// When the directory is not empty or cannot be written, or nodes do not answer for long.
 pub async fn run(access: &Access, directory: &Path, reader: Reader) -> Result<Answer, Failure> {
     let mut cluster = Cluster::open(access).await?;
+    let up = cluster.view.map.nodes.iter().filter(|(_, node)| node.is_up());
+    if up.clone().next().is_none() {
+        return Err(Failure::Unavailable("no node of the cluster is up; see `korum status`".to_owned()));
+    }
     prepare(directory)?;
     let began = unix_seconds();
-    let up = cluster.view.map.nodes.iter().filter(|(_, node)| node.is_up());
     let door_of = |row: &Row| up.clone().position(|(&id, _)| row.primary == Some(id)).unwrap_or(0);
     let loads = cluster.ask_all(&["KORUM", "LOAD"]).await;
     let is_limited = |id| loads.get(id).is_none_or(|load| load["maxmemory"] != 0);
