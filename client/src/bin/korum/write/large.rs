@@ -159,7 +159,7 @@ impl Writer {
     pub async fn write_any(&mut self, database: u64, write: Write) -> Result<(), Stopped> {
         if let Write::Restore { key, payload, life, idle_seconds } = &write
             && let Some((form, bytes)) = self.whole.large_in(payload)
-            && steps(form, bytes).is_ok()
+            && let Ok(steps) = steps(form, bytes)
         {
             let deadline_ms = match *life {
                 Life::Ever => None,
@@ -170,7 +170,7 @@ impl Writer {
                 Key { database, name: key.clone(), form, deadline_ms, idle_seconds: *idle_seconds, at: 0 };
             // An earlier write of this key would land between its pieces.
             self.finish().await?;
-            return self.all_of_large(&key, bytes).await.map(drop);
+            return self.in_steps(&key, &steps).await.map(drop);
         }
         self.write(database, 0, write).await
     }
@@ -181,11 +181,15 @@ impl Writer {
     /// When the cluster takes nothing any more.
     pub async fn all_of_large(&mut self, key: &Key, bytes: &[u8]) -> Result<bool, Stopped> {
         let Ok(steps) = steps(key.form, bytes) else { return Ok(false) };
+        self.in_steps(key, &steps).await
+    }
+
+    async fn in_steps(&mut self, key: &Key, steps: &[&[u8]]) -> Result<bool, Stopped> {
         let Some(mut large) = self.begin_large(key).await? else { return Ok(true) };
         if key.deadline_ms.is_some_and(|deadline| deadline < self.clock.now_ms()) {
             return Ok(repeat(&large.client, &Args::new().with(("DEL", &key.name))).await?.is_ok());
         }
-        for (number, step) in (1..).zip(&steps) {
+        for (number, step) in (1..).zip(steps) {
             if !self.large(&mut large, step, number == steps.len()).await? {
                 return Ok(false);
             }
