@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use korum_protocol::rope::Rope;
 
-/// Beyond so many bytes the oldest are let go, which have most likely arrived: no more than a repair may take.
+/// Beyond so much memory the oldest are let go, bytes: no more than a repair may take.
 pub(super) const IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
 /// Room that is kept for later frames, bytes: a thousand short writes.
 const SPARE_BYTES_MAX: usize = 128 << 10;

@@ -161,7 +161,7 @@ impl Link {
         }
     }
 
-    /// Appends one message; returns its place. On a broken link it goes nowhere, and waiting for
+    /// Appends one message; returns its place. On a broken link it can only be salvaged, and waiting for
     /// it says so.
     pub fn append(&self, message: &Message<&Rope>) -> Place {
         self.append_as(message, false)

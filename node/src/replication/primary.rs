@@ -52,7 +52,7 @@ pub struct Primary {
     pub membership_epoch: Epoch,
 }
 
-/// What a chunk or a repair had.
+/// What a chunk, a repair or a replay had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
     /// What it was.
@@ -360,6 +360,7 @@ impl Primary {
                 }
                 let mut effects = Rope::new();
                 if let Some((replay, now)) = copy.replay.as_ref().zip(history.position())
+                    && !link.is_short(Degree::Overfull)
                     && let Some(body) = replay.between(standing.position, now, &mut effects)
                 {
                     let place = link.append_as(&Message { partition, era, body }, true);
