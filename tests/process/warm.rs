@@ -95,7 +95,7 @@ fn where_losses_are_refused_an_empty_node_does_not_displace_the_only_copies() {
     let (mounted, away) = (cluster.directory(1).to_owned(), cluster.directory(1).with_extension("away"));
     fs::rename(&mounted, &away).expect("its directory");
     cluster.launch_again(1, false);
-    wait::so("it is refused", || cluster.log(1).contains("holds what no other node does"));
+    wait::so("it is refused", || cluster.log(1).contains("holds what no running node does"));
     cluster.kill(1);
     fs::remove_dir_all(&mounted).and_then(|()| fs::rename(&away, &mounted)).expect("its directory");
     cluster.launch_again(1, false);

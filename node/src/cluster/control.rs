@@ -50,6 +50,10 @@ pub(super) async fn handle(shared: &Arc<Shared>, from: NodeId, is_member: bool, 
             Some(refusal) => ControlReply::Refused(refusal),
             None => meet::asked(shared, from, seeds).await,
         },
+        Ok(ControlRequest::MayJoin { address, databases }) => match differs(shared, databases) {
+            Some(refusal) => ControlReply::Refused(refusal),
+            None => meet::may_join(shared, from, &address).await,
+        },
         Ok(ControlRequest::ReformFollow { formation }) => {
             reform::follow(shared, from, is_member, formation).await
         }
@@ -95,6 +99,7 @@ pub(super) async fn answer(shared: &Shared, from: NodeId, request: ControlReques
             ControlReply::Ballot(canvass::answer(shared, leader, incarnation))
         }
         ControlRequest::Meet { .. }
+        | ControlRequest::MayJoin { .. }
         | ControlRequest::ReformFollow { .. }
         | ControlRequest::ReformSeek { .. } => not_yours(),
     }
@@ -228,7 +233,7 @@ fn displaces_only_copies(view: &View, address: &str) -> Option<Refusal> {
     let (former, _) = nodes
         .find(|(node, record)| peer_address(&record.addresses) == address && has_only_copies(view, **node))?;
     Some(Refusal::Forbidden(format!(
-        "node {former} had this address, and holds what no other node does: start it with its data directory, or \
+        "node {former} had this address, and holds what no running node does: start it with its data directory, or \
          give that up with KORUM FORGET {former}"
     )))
 }

@@ -37,6 +37,8 @@ const GIVE_UP: Duration = Duration::from_secs(3);
 /// Time for the answer to leave before the node that gave it begins anew. An answer that is lost does no harm: who
 /// asks again finds the node joining.
 const FAREWELL: Duration = Duration::from_millis(100);
+/// The first version of the peer protocol that knows [`ControlRequest::MayJoin`].
+const MAY_JOIN_SINCE: u8 = 23;
 
 /// Why two nodes do not meet. The texts say what to do.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -71,7 +73,7 @@ impl Drop for Turn {
 
 /// Brings this node and the one at `address` into one cluster: returns when one of the two has begun to join, or both
 /// are in the same already. `address` is of a peer port if `is_peer_port`, else of any port. `yields`: this node is the one
-/// that joins, or none does.
+/// that joins, unless the other is empty and of an earlier release.
 pub(super) async fn meet(
     shared: Arc<Shared>,
     address: String,
@@ -150,16 +152,24 @@ async fn attempt(
         let _ = dial(&shared.local, &peer, Some(node), Purpose::Control, DIAL).await;
         return Ok(());
     }
-    let seeds = if yields { Vec::new() } else { seeds(shared) };
-    let request = ControlRequest::Meet { seeds, databases: shared.about.databases };
+    let (only_asks, databases) =
+        (yields && connection.writer.version() >= MAY_JOIN_SINCE, shared.about.databases);
+    let request = if only_asks {
+        ControlRequest::MayJoin { address: shared.local.address.clone(), databases }
+    } else {
+        ControlRequest::Meet { seeds: seeds(shared), databases }
+    };
     let reply = exchange(&mut connection, &request, GIVE_UP).await.map_err(|why| unreachable(&why))?;
+    let join =
+        async || give_up(turn, vec![peer]).await.map_err(|why| explain(&why, "this node", "another node"));
     match reply {
+        ControlReply::Noted if only_asks => join().await,
         ControlReply::Noted => Ok(()),
-        // One that is busy may be about to join this one.
         ControlReply::CannotMeet(why)
-            if is_alone(shared) && (why == CannotMeet::NotAlone || yields && why != CannotMeet::Busy) =>
+            if is_alone(shared)
+                && (why == CannotMeet::NotAlone || (yields && why == CannotMeet::HasKeys)) =>
         {
-            give_up(turn, vec![peer]).await.map_err(|why| explain(&why, "this node", "another node"))
+            join().await
         }
         ControlReply::CannotMeet(CannotMeet::NotAlone) => Err(MeetError::Refused(format!(
             "this node and the one at {address} belong to clusters of several nodes, and such clusters do not \
@@ -207,11 +217,8 @@ fn is_alone(shared: &Shared) -> bool {
     shared.view().is_some_and(|view| view.map.nodes.len() == 1 && view.map.nodes.contains_key(&shared.me()))
 }
 
-/// Answers a node that wants this one to join its cluster; one without `seeds` only wants to know whether it is busy.
+/// Answers a node that wants this one to join its cluster.
 pub(super) async fn asked(shared: &Arc<Shared>, from: NodeId, seeds: Vec<String>) -> ControlReply {
-    if Turn::is_taken(shared) {
-        return ControlReply::CannotMeet(CannotMeet::Busy);
-    }
     let is_valid = |seed: &String| seed.len() <= ADDRESS_BYTES_MAX && !seed.contains(['\r', '\n']);
     if seeds.is_empty() || seeds.len() > SEEDS_MAX || !seeds.iter().all(is_valid) {
         return ControlReply::CannotMeet(CannotMeet::Unreachable {
@@ -228,14 +235,23 @@ pub(super) async fn asked(shared: &Arc<Shared>, from: NodeId, seeds: Vec<String>
 }
 
 async fn give_up_to(shared: Arc<Shared>, from: NodeId, seeds: Vec<String>) -> Result<(), CannotMeet> {
-    // While this node asks another one, that one relies on it.
-    let turn = Turn::take(&shared).ok_or(CannotMeet::Busy)?;
     // First, since whoever asks may join this one instead, and must be reached here too.
-    let dialed = dial(&shared.local.as_stranger(), &seeds[0], Some(from), Purpose::Control, DIAL).await;
-    if let Err(error) = dialed {
-        return Err(CannotMeet::Unreachable { address: seeds[0].clone(), why: error.to_string() });
-    }
+    let turn = dial_back(&shared, from, &seeds[0]).await?;
     give_up(turn, seeds).await
+}
+
+/// Answers a node that would join this one's cluster.
+pub(super) async fn may_join(shared: &Arc<Shared>, from: NodeId, address: &str) -> ControlReply {
+    dial_back(shared, from, address).await.map_or_else(ControlReply::CannotMeet, |_| ControlReply::Noted)
+}
+
+async fn dial_back(shared: &Arc<Shared>, from: NodeId, address: &str) -> Result<Turn, CannotMeet> {
+    // While this node asks another one, that one relies on it; and two that ask each other must not both give up.
+    let turn = Turn::take(shared).ok_or(CannotMeet::Busy)?;
+    match dial(&shared.local.as_stranger(), address, Some(from), Purpose::Control, DIAL).await {
+        Ok(_) => Ok(turn),
+        Err(error) => Err(CannotMeet::Unreachable { address: address.to_owned(), why: error.to_string() }),
+    }
 }
 
 fn holds_keys(shared: &Shared) -> Result<bool, CannotMeet> {

@@ -26,12 +26,13 @@
 //! | 20 | a replica tells its primaries which keys were read there (the node's `dispatch::copy_reads`) |
 //! | 21 | a node that forwards says how many bytes of replies it has room for (the node's `net::portion`), and leaves long scripts out (`dispatch::brief`) |
 //! | 22 | the keys of a glance tell their database (the node's `dispatch::glance`) |
+//! | 23 | a node asks whether it may join before it gives its own cluster up (the node's `cluster::meet`) |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 22;
+pub const VERSION: u8 = 23;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

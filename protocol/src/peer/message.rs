@@ -219,8 +219,7 @@ pub enum ControlRequest {
     WhoLeads,
     /// To a node that is alone and empty: give your own cluster up and join the one that is found there.
     Meet {
-        /// Peer addresses of its members as `host:port`, the sender's first; up to [`SEEDS_MAX`]. None from a node that would
-        /// rather join: it does unless the answer is a refusal, or [`CannotMeet::Busy`].
+        /// Peer addresses of its members as `host:port`, the sender's first; 1 to [`SEEDS_MAX`].
         seeds: Vec<String>,
         /// How many databases the clients of the sender choose from.
         databases: u16,
@@ -261,6 +260,13 @@ pub enum ControlRequest {
         node: NodeId,
         /// Which run of it.
         incarnation: Incarnation,
+    },
+    /// To any node, since version 23, from one that is alone and would give its own cluster up: could I join yours?
+    MayJoin {
+        /// The sender's peer address, as `host:port`.
+        address: String,
+        /// How many databases its clients choose from.
+        databases: u16,
     },
 }
 
