@@ -43,6 +43,8 @@ use crate::store::{Store, expire, gather, limit, reclaim};
 
 /// Accepted data connections that may wait until the node is ready to serve them.
 const ACCEPTED_MAX: usize = 1024;
+/// How often a join begins again because it has met another cluster: its addresses may be those of two.
+const JOINS_MAX: usize = 32;
 
 /// Why the node does not run.
 #[derive(Debug, thiserror::Error)]
@@ -105,14 +107,18 @@ pub async fn run(config: Config, clock: Clock, on_ready: impl Fn(&Arc<Node>)) ->
         on_ready(node);
     };
     // A node that gave up its cluster to join another is a new node: everything but its ports begins anew.
-    while live(&config, &clock, tls.as_ref(), &mut entrances, &mut signals, on_ready).await? == End::Anew {
-        door.show(None);
+    let mut joins = 0..JOINS_MAX;
+    loop {
+        match live(&config, &clock, tls.as_ref(), &mut entrances, &mut signals, on_ready).await {
+            Ok(End::Anew) => door.show(None),
+            // Where it was told to join, somebody joined another cluster first, or re-formed the quorum.
+            Err(ServerError::Start(StartError::ClusterGone)) if joins.next().is_some() => {}
+            ended => return ended.map(drop),
+        }
     }
-    Ok(())
 }
 
 /// How the life of a node ended.
-#[derive(PartialEq, Eq)]
 enum End {
     /// The process ends too.
     Final,
@@ -143,14 +149,7 @@ async fn live(
     };
     let options = options(config, tls, Cluster::seeds_in(&config.storage.dir)?);
     let cluster = tokio::select! {
-        cluster = Cluster::start(options, clock.clone(), callbacks) => match cluster {
-            // Where it was told to join, somebody joined another cluster first, or re-formed the quorum.
-            Err(error @ StartError::ClusterGone) => {
-                tracing::warn!(%error, "this node begins again");
-                return Ok(End::Anew);
-            }
-            cluster => cluster?,
-        },
+        cluster = Cluster::start(options, clock.clone(), callbacks) => cluster?,
         () = signals.asked() => {
             saved::is_told_to_end(&config.storage.dir);
             return Ok(End::Final);

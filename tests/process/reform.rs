@@ -105,7 +105,9 @@ fn a_node_that_waits_to_join_does_so_when_the_quorum_is_re_formed() {
     wait::so("it waits", || cluster.log(new).contains("cannot join yet"));
     let mut survivor = cluster.client(2);
     survivor.patience(LIMIT).expect("a timeout");
-    wait::so("the quorum is re-formed", || survivor.call(COMMAND).expect("a reply").error().is_none());
+    wait::until("the quorum is re-formed", LIMIT, || {
+        survivor.call(COMMAND).expect("a reply").error().map_or(Ok(()), |why| Err(why.to_string()))
+    });
     cluster.wait_ready(PATIENCE);
     assert!(cluster.client(new).call("SET k v").expect("SET").is_ok());
 }

@@ -76,7 +76,7 @@ pub enum StartError {
     #[error("cannot join: {0}; name the address of a node that runs, its client port or its peer port")]
     Join(String),
     /// What this node had begun to join became another cluster. All is as if it had not begun: start again.
-    #[error("cannot join: the addresses lead to another cluster than a moment ago")]
+    #[error("cannot join: the addresses lead to another cluster than a moment ago; give those of one")]
     ClusterGone,
     /// The cluster was not created.
     #[error("cannot create the cluster: {0}; start the node again")]
