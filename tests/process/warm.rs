@@ -75,7 +75,7 @@ fn nodes_that_are_started_again_while_there_is_no_quorum_keep_their_copies() {
     // Longer than a leader waits for a node that is back.
     std::thread::sleep(Duration::from_secs(4));
     let gone = |cluster: &Cluster| -> usize {
-        (0..5).map(|at| cluster.log(at).matches("a node is gone").count()).sum()
+        (0..5).map(|at| cluster.log(at).matches(": a node is gone").count()).sum()
     };
     let before = gone(&cluster);
     cluster.launch_again(0, false);

@@ -183,6 +183,7 @@ fn a_field_that_is_written_after_the_clock_was_set_back_is_there() {
             (Bench::new(), String::from_iter((0..count).map(|field| format!(" {field}"))));
         bench.words(&format!("HSET h stays{} v", fields.replace(' ', " v ")));
         bench.words(&format!("HPEXPIRE h 1 FIELDS {count}{fields}"));
+        bench.words("HEXPIRE h 9000 FIELDS 1 stays");
         bench.now_ms += 60_000;
         bench.expect(&[("HLEN h", ":1|")]);
         bench.now_ms -= 60_000;
