@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::writers::{Load, Writers, assert_no_errors, assert_nothing_lost};
 use korum_tests::harness::{alone, wait};
 
@@ -98,6 +98,22 @@ fn where_losses_are_refused_an_empty_node_does_not_displace_the_only_copies() {
     wait::so("it is refused", || cluster.log(1).contains("holds what no running node does"));
     cluster.kill(1);
     fs::remove_dir_all(&mounted).and_then(|()| fs::rename(&away, &mounted)).expect("its directory");
+    cluster.launch_again(1, false);
+    cluster.wait_ready(PATIENCE);
+    assert_loaded(&cluster, 0, 500);
+}
+
+#[test]
+fn a_node_that_stops_leaves_nothing_to_one_that_has_just_begun_empty() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(2, &["--partitions", "64"]);
+    load_keys(&cluster, 500);
+    cluster.kill(0);
+    let mut operator = cluster.client(1);
+    operator.send(&request("SHUTDOWN")).expect("SHUTDOWN");
+    wait::so("it looks for a leader", || cluster.log(1).contains("leaving"));
+    cluster.launch_again(0, false);
+    assert!(cluster.wait_ended(1, PATIENCE));
     cluster.launch_again(1, false);
     cluster.wait_ready(PATIENCE);
     assert_loaded(&cluster, 0, 500);

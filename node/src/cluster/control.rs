@@ -370,13 +370,15 @@ impl Drop for Departing<'_> {
 /// what both had: so it is marked down first, unless it shows that it was only slow. For a bounded time.
 async fn see_heirs(shared: &Shared, leaving: NodeId) {
     let Some(view) = shared.view() else { return };
-    let is_heir = |node: &NodeId| *node != leaving && *node != shared.me();
     let mut missing = Vec::new();
-    for (&node, record) in view.map.nodes.iter().filter(|(node, record)| is_heir(node) && record.is_up()) {
+    for (&node, record) in view.map.nodes.iter().filter(|(node, record)| **node != leaving && record.is_up())
+    {
         let address = shared.rpc.address_of(node).unwrap_or_else(|| peer_address(&record.addresses));
-        if !is_there(shared, node, &address).await {
+        if !is_there(shared, node, record.incarnation, &address).await {
             let incarnation = record.incarnation;
-            shared.report(PeerEvent { node, incarnation: Some(incarnation), trouble: Trouble::Broken });
+            if node != shared.me() {
+                shared.report(PeerEvent { node, incarnation: Some(incarnation), trouble: Trouble::Broken });
+            }
             missing.push((node, incarnation, address));
         }
     }
@@ -385,9 +387,9 @@ async fn see_heirs(shared: &Shared, leaving: NodeId) {
         for (node, run, address) in &missing {
             while shared.view().is_some_and(|view| view.map.is_up_as(*node, *run)) {
                 reach::note_waiting(shared, leaving);
-                // A heartbeat alone may have been under way when it ended, an answer alone may be its next run's.
+                // A heartbeat alone may have been under way when it ended.
                 let is_heard = lock(&shared.leading).watch.has_heard_since(*node, *run, missed);
-                if is_heard && is_there(shared, *node, address).await {
+                if is_heard && is_there(shared, *node, *run, address).await {
                     break;
                 }
                 sleep(TURN).await;
@@ -397,8 +399,17 @@ async fn see_heirs(shared: &Shared, leaving: NodeId) {
     let _ = timeout(HEIRS_GONE, all).await;
 }
 
-async fn is_there(shared: &Shared, node: NodeId, address: &str) -> bool {
-    exchange(shared, node, address, ControlRequest::WhoLeads, HEIR).await.is_ok()
+/// Does this run answer? A later one of its node may have begun empty.
+async fn is_there(shared: &Shared, node: NodeId, run: Incarnation, address: &str) -> bool {
+    if node == shared.me() {
+        return run == shared.local.incarnation();
+    }
+    if exchange(shared, node, address, ControlRequest::WhoLeads, HEIR).await.is_err() {
+        return false;
+    }
+    let is_linked = lock(&shared.leading).watch.is_linked(node, run);
+    is_linked
+        || matches!(shared.rpc.probe(node, Purpose::Control, REACH).await, Some(Ok(found)) if found == run)
 }
 
 /// Takes no proposals for a while, and returns when those that it has taken are answered: for a leader that is about to go.

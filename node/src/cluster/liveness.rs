@@ -284,7 +284,7 @@ impl Watch {
                         let why = self.is_gone(node, incarnation, grants, timing, now);
                         let why = why.and_then(|why| self.may_rest(node, incarnation, why, now));
                         if why.is_none() {
-                            others.push(node);
+                            others.push((node, incarnation));
                         }
                         let why = why.filter(|_| may_judge)?;
                         Some(Decision::MarkDown { node, incarnation, why })
@@ -310,7 +310,7 @@ impl Watch {
     fn leave_resting_for_last(
         &self,
         decisions: &mut Vec<Decision>,
-        others: &[NodeId],
+        others: &[(NodeId, Incarnation)],
         timing: &Timing,
         now: Tick,
     ) {
@@ -328,7 +328,9 @@ impl Watch {
         let are_there = |node: &NodeId| {
             let since =
                 self.seen.get(node).and_then(|seen| seen.gone).map_or(lately, |gone| gone.max(lately));
-            let heard = |other: &NodeId| self.seen.get(other).and_then(|seen| seen.heard);
+            let heard = |(other, run): &(NodeId, Incarnation)| {
+                self.seen.get(other).filter(|seen| seen.incarnation == *run)?.heard
+            };
             others.iter().all(|other| heard(other).is_some_and(|heard| heard >= since))
         };
         decisions.retain(|decision| match decision {
