@@ -13,6 +13,7 @@ use crate::size;
 
 /// Where a node leaves its copies, in its data directory.
 const FILE: &str = "copies";
+const ONE_COPY_KEPT: &[&str] = &["--partitions", "64", "--replication", "1", "--loss-policy", "refuse"];
 
 #[test]
 fn a_rolling_restart_copies_only_what_was_written_meanwhile() {
@@ -88,8 +89,7 @@ fn nodes_that_are_started_again_while_there_is_no_quorum_keep_their_copies() {
 #[test]
 fn where_losses_are_refused_an_empty_node_does_not_displace_the_only_copies() {
     let _alone = alone();
-    let mut cluster =
-        Cluster::start_with(2, &["--partitions", "64", "--replication", "1", "--loss-policy", "refuse"]);
+    let mut cluster = Cluster::start_with(2, ONE_COPY_KEPT);
     load_keys(&cluster, 500);
     assert!(cluster.terminate(1));
     let (mounted, away) = (cluster.directory(1).to_owned(), cluster.directory(1).with_extension("away"));
@@ -115,6 +115,22 @@ fn a_node_that_stops_leaves_nothing_to_one_that_has_just_begun_empty() {
     cluster.launch_again(0, false);
     assert!(cluster.wait_ended(1, PATIENCE));
     cluster.launch_again(1, false);
+    cluster.wait_ready(PATIENCE);
+    assert_loaded(&cluster, 0, 500);
+}
+
+#[test]
+fn where_losses_are_refused_a_node_that_was_marked_down_wakes_with_its_only_copies() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, ONE_COPY_KEPT);
+    load_keys(&cluster, 500);
+    cluster.pause(1);
+    wait::until("it is marked down", PATIENCE, || {
+        let log = cluster.log(0);
+        if log.contains(": a node is gone") { Ok(()) } else { Err(log) }
+    });
+    cluster.resume(1);
+    wait::so("it is a new run", || cluster.log(1).contains("registered"));
     cluster.wait_ready(PATIENCE);
     assert_loaded(&cluster, 0, 500);
 }

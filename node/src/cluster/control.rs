@@ -157,6 +157,7 @@ fn heartbeat(shared: &Shared, beat: &Heartbeat) -> HeartbeatReply {
         return HeartbeatReply::NotRegistered;
     }
     if beat.incarnation < known || matches!(record.liveness, Liveness::Down { .. }) {
+        leading.woken.insert(beat.node);
         return HeartbeatReply::MarkedDown { known };
     }
     let lag = leading.watch.note_lag(beat.node, beat.incarnation, beat.epoch, view.map.epoch, now);
@@ -275,7 +276,10 @@ async fn propose(shared: &Shared, from: NodeId, change: MapChange) -> ControlRep
             register(shared, node, address, change).await
         }
         MapChange::Resume { node, registration, run, seen } => {
-            lock(&shared.leading).watch.was_stopped = true;
+            {
+                let mut leading = lock(&shared.leading);
+                leading.watch.was_stopped |= !leading.woken.remove(&node);
+            }
             if timeout(REACH, shared.consensus.log_applied()).await.is_err() {
                 return ControlReply::Unknown(
                     "no quorum has agreed on what the leader was told before".into(),

@@ -175,7 +175,7 @@ async fn ended(search: &mut Option<Search<'_>>) {
     }
 }
 
-/// A newer run of the same process: what it held belongs to others now.
+/// A newer run of the same process: what it held belongs to others now, unless it was taken to rest.
 async fn begin_incarnation(shared: &Arc<Shared>, known: Incarnation) -> bool {
     shared.lease.revoke(shared.clock.now());
     stand(shared, Standing::Registering);
@@ -184,7 +184,10 @@ async fn begin_incarnation(shared: &Arc<Shared>, known: Incarnation) -> bool {
         blocking(move || lock(&on_disk.identity).as_mut().map(|identity| identity.begin_incarnation(known)));
     match begun.await {
         Ok(Some(Ok(incarnation))) => {
+            let is_displaced = known > shared.local.incarnation();
             shared.local.set_incarnation(incarnation);
+            // Another process has been this node meanwhile.
+            lock(&shared.in_memory).take_if(|_| is_displaced);
             (shared.callbacks.on_reincarnation)(incarnation);
             true
         }
@@ -196,11 +199,10 @@ async fn begin_incarnation(shared: &Arc<Shared>, known: Incarnation) -> bool {
     }
 }
 
-/// What makes this run known. With the copies of the last one, what the map says that it held may stay; not any more once
-/// this process has taken part.
+/// What makes this run known. With the copies of the last one, what the map says that it held may stay.
 fn registering(shared: &Shared) -> MapChange {
     let (node, registration) = (shared.me(), shared.registration());
-    match shared.legacy_left() {
+    match *lock(&shared.in_memory) {
         Some(Legacy { run, seen }) => MapChange::Resume { node, registration, run, seen },
         None => MapChange::Register { node, registration },
     }

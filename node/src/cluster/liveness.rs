@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::apply::REST_SINCE;
-use korum_protocol::map::{ClusterMap, Liveness, MapChange};
+use korum_protocol::map::{ClusterMap, Liveness, LossPolicy, MapChange};
 
 use super::lease::{Grants, Timing};
 use crate::env::Tick;
@@ -79,9 +79,11 @@ pub enum Why {
 
 impl Why {
     /// What this makes of the map: what nobody else holds waits for who rests, if all nodes know what that means.
+    /// Where losses are refused it waits for any node that may have it still, since nobody would serve it anyway.
     #[must_use]
     pub fn change(self, map: &ClusterMap, node: NodeId, incarnation: Incarnation) -> MapChange {
-        if self == Why::Rests && map.version() >= REST_SINCE && !makes(Mistake::NobodyRests) {
+        let waits = self == Why::Rests || self != Why::Left && map.loss_policy == LossPolicy::Refuse;
+        if waits && map.version() >= REST_SINCE && !makes(Mistake::NobodyRests) {
             MapChange::Rest { node, incarnation }
         } else {
             MapChange::MarkDown { node, incarnation }

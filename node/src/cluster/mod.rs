@@ -121,7 +121,7 @@ pub type Recall = Arc<dyn Fn(NodeId, Incarnation) -> io::Result<Option<Legacy>> 
 pub struct Legacy {
     /// Which run.
     pub run: Incarnation,
-    /// The epoch of the map that was in force there in the end.
+    /// The epoch of the last map that showed it up, and was in force there.
     pub seen: Epoch,
 }
 
@@ -342,6 +342,17 @@ impl Cluster {
     #[must_use]
     pub fn has_legacy(&self) -> bool {
         self.shared.legacy_left().is_some()
+    }
+
+    /// The partitions have the roles that a map gives to this run.
+    pub fn note_roles(&self, run: Incarnation, seen: Epoch) {
+        *lock(&self.shared.in_memory) = Some(Legacy { run, seen });
+    }
+
+    /// What the store could leave to a later run; `None` if it has nothing that a map may count on.
+    #[must_use]
+    pub fn in_memory(&self) -> Option<Legacy> {
+        *lock(&self.shared.in_memory)
     }
 
     /// Returns when there is no such legacy: what is acknowledged from then on is not undone by another start.

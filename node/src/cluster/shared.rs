@@ -52,6 +52,8 @@ pub(super) struct Shared {
     pub legacy: Option<Legacy>,
     /// That is removed from the disk.
     pub has_forgotten_legacy: AtomicBool,
+    /// Whose copies the store has: those of the last run that took part, of this process or of the one before.
+    pub in_memory: Mutex<Option<Legacy>>,
     /// The log says that `--join` leads to another cluster.
     pub has_told_of_another: AtomicBool,
     /// The epoch up to which the map is no news here: an earlier run has seen it, or it is from before this node.
@@ -108,6 +110,8 @@ pub(super) struct Leading {
     pub watch: Watch,
     /// Nodes whose join is under way.
     pub joining: BTreeSet<NodeId>,
+    /// Nodes that were told that they are marked down: they come back without having been stopped.
+    pub woken: BTreeSet<NodeId>,
     /// This node gives its cluster up to join another: nobody joins it any more.
     pub given_up: bool,
     /// Runs whose end (or exclusion) is being proposed.

@@ -220,6 +220,7 @@ async fn build(
         identity: Mutex::new(Some(identity)),
         legacy,
         has_forgotten_legacy: AtomicBool::new(false),
+        in_memory: Mutex::new(legacy),
         has_told_of_another: AtomicBool::new(false),
         known_epoch: AtomicU64::new(known_epoch),
         leading: Mutex::new(Leading::default()),

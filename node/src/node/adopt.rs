@@ -56,6 +56,11 @@ impl Node {
             });
             self.store.note_served(id, view.row(id).primary == Some(self.id));
         }
+        // Only a run whose roles the partitions have: a newer one waits for a map that knows it.
+        let is_shown = view.map.is_up_as(self.id, me.run);
+        if is_shown {
+            self.cluster.note_roles(me.run, view.map.epoch);
+        }
         self.view.store(Arc::clone(view));
         if !Arc::ptr_eq(&old.users, &view.users) {
             rights::take_over(&self.clients, &old.users, &view.users);
@@ -69,10 +74,7 @@ impl Node {
         }
         self.clients.hub.leave_moved(view, self.id, &self.live.pubsub_limits(), self.clock.now());
         self.clients.hub.tell_epoch(&old, view, &self.live.pubsub_limits(), self.clock.now());
-        let shown = view.map.nodes.get(&self.id).filter(|record| record.is_up());
-        // Only a run whose roles the partitions have: a newer one waits for a map that knows it.
-        let shown = shown.filter(|record| record.incarnation == me.run);
-        self.adopted_run.store(shown.map_or(0, |record| record.incarnation.0), Release);
+        self.adopted_run.store(if is_shown { me.run.0 } else { 0 }, Release);
         self.epochs.send_replace(view.map.epoch);
         self.keep_peers(view);
         self.notify_changed();
