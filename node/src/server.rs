@@ -214,9 +214,8 @@ async fn live(
         node.shutdown.send_replace(true);
         take_part(&node).await;
     }
-    // A run that never took part has served nothing: what the one before left is still there, and still good.
     let ending = node.ending.get().copied().unwrap_or_default();
-    let saves = stop == Stop::Asked && node.is_known() && ending.saves(&node.config());
+    let saves = stop == Stop::Asked && cluster.in_memory().is_some() && ending.saves(&node.config());
     let mut is_taken_over = true;
     drop(acceptors);
     if stop != Stop::GivenUp {

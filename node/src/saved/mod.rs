@@ -76,7 +76,9 @@ fn save_once(node: &Node, prepare: impl FnOnce(), undo: impl FnOnce()) -> Result
     let mut left = lock(&node.left.0);
     let (run, begin) = (node.local_peer().incarnation(), node.clock().now());
     let version = (run, node.view().map.membership_epoch);
-    if *left == Some(version) {
+    // A run that never took part has served nothing: what the one before left is still good, if it is still there.
+    let is_unused = !node.is_known() && node.cluster().has_legacy();
+    if *left == Some(version) || is_unused && node.config().storage.dir.join(FILE).exists() {
         return Ok(());
     }
     prepare();
@@ -93,7 +95,7 @@ fn save(node: &Node) -> Result<Volume, SaveError> {
     let author = Author {
         node: node.id(),
         run: node.local_peer().incarnation(),
-        epoch: view.map.epoch,
+        epoch: node.cluster().in_memory().map_or(Epoch(0), |copies| copies.seen),
         seed: node.store().seed(),
         partitions: view.map.partitions,
     };

@@ -97,8 +97,7 @@ pub(super) async fn until_stopped(node: &Node, signals: &mut Signals) -> Stop {
     }
 }
 
-/// A run that registers has removed what the one before left, so it has to take part before it can leave that in turn.
-/// Waits for it, for a bounded time.
+/// A run that registers can hand over only when the map knows it. Waits for that, for a bounded time.
 pub(super) async fn take_part(node: &Node) {
     let end = node.clock().now() + REPLACED_WAIT;
     let is_coming = || {
