@@ -190,7 +190,7 @@ impl Live {
     }
 
     fn follow_settings(&self) {
-        let failed = self.tls.get().and_then(|tls| tls.set(&self.config().tls).err());
+        let failed = self.tls.get().and_then(|tls| tls.follow(&self.config().tls).err());
         if let Some(error) = failed {
             tracing::warn!(%error, "new connections with TLS get the old certificates");
         }

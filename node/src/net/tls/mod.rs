@@ -25,9 +25,11 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use tokio_rustls::rustls::sign::SingleCertAndKey;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::time_provider::TimeProvider;
-use tokio_rustls::rustls::{self, ClientConfig, ServerConfig, client::Resumption, crypto::CryptoProvider};
+use tokio_rustls::rustls::{
+    self, ClientConfig, RootCertStore, ServerConfig, client::Resumption, crypto::CryptoProvider,
+};
 
 use crate::config::{AuthClients, CertificateUser, TlsSettings};
 use crate::env::{Clock, Tick};
@@ -43,6 +45,9 @@ use nodes::AnyNode;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// Most lines of the log about refused connections: strangers cannot fill it.
 const TELL_PAUSE: Duration = Duration::from_secs(1);
+/// A certificate that other nodes will refuse within so long is told of, once in so many looks.
+const NOTICE: Duration = Duration::from_secs(24 * 3600);
+const NOTICE_LOOKS: u64 = 3600;
 
 /// Why TLS cannot be used as it is set up. The texts name the file.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +72,9 @@ pub enum TlsError {
         /// What is wrong.
         why: String,
     },
+    /// Open connections would hide that until the next failover.
+    #[error("other nodes would refuse tls-cert-file {0}: {1}")]
+    NoNode(PathBuf, rustls::Error),
     /// Somebody has to be checked, and nothing says by whom.
     #[error("certificates of clients and nodes are checked by those of authorities: give tls-ca-cert-file")]
     NoAuthorities,
@@ -83,10 +91,17 @@ pub struct Tls {
     clock: Clock,
     present: ArcSwap<Present>,
     /// Held while `present` is made anew.
-    changing: Mutex<()>,
+    goal: Mutex<Goal>,
     crowd: Crowd,
     /// When the log was last told of a refusal.
     told: AtomicU64,
+}
+
+/// What is to be in use, and is tried until it is.
+struct Goal {
+    wanted: Wanted,
+    /// The files as they were when the log was told that they cannot be used.
+    told: Option<[Stamp; 3]>,
 }
 
 /// What it is set up with. Any of it may change while the node runs.
@@ -97,14 +112,23 @@ struct Wanted {
     ca_cert_file: PathBuf,
     auth_clients: AuthClients,
     user: CertificateUser,
+    /// The certificate is shown to other nodes.
+    is_for_nodes: bool,
+}
+
+/// What the files held.
+#[derive(Clone)]
+struct Keys {
+    /// The files as they were just before they were read.
+    stamps: [Stamp; 3],
+    own: Arc<CertifiedKey>,
+    roots: Option<Arc<RootCertStore>>,
 }
 
 /// What new connections use.
-#[derive(Clone)]
 struct Present {
     wanted: Wanted,
-    /// The files as they were just before they were read.
-    stamps: [Stamp; 3],
+    keys: Keys,
     /// Connections of clients.
     clients: Arc<ServerConfig>,
     /// Connections to the HTTP port: passwords say who that is.
@@ -122,7 +146,7 @@ impl Tls {
         Ok(Arc::new(Self {
             clock: clock.clone(),
             present: ArcSwap::from_pointee(Present::read(Wanted::of(settings), clock)?),
-            changing: Mutex::default(),
+            goal: Mutex::new(Goal { wanted: Wanted::of(settings), told: None }),
             crowd: Crowd::default(),
             told: AtomicU64::new(0),
         }))
@@ -133,7 +157,7 @@ impl Tls {
     /// # Errors
     /// When a file is missing or broken.
     pub fn check(&self, settings: &TlsSettings) -> Result<(), TlsError> {
-        Present::read(Wanted::of(settings), &self.clock).map(drop)
+        self.next(Wanted::of(settings)).map(drop)
     }
 
     /// Takes over other settings, and files of the same names that have changed.
@@ -141,16 +165,46 @@ impl Tls {
     /// # Errors
     /// When that does not work: then all stays as it was.
     pub fn set(&self, settings: &TlsSettings) -> Result<(), TlsError> {
-        let _changing = lock(&self.changing);
-        self.present.store(Arc::new(Present::read(Wanted::of(settings), &self.clock)?));
+        let mut goal = lock(&self.goal);
+        self.present.store(self.next(Wanted::of(settings))?);
+        goal.wanted = Wanted::of(settings);
         Ok(())
+    }
+
+    /// The same for settings that hold whether their files work here or not. Until those do, the old ones serve, and what is
+    /// asked of clients is in force with them.
+    ///
+    /// # Errors
+    /// When they do not work yet.
+    pub fn follow(&self, settings: &TlsSettings) -> Result<(), TlsError> {
+        let mut goal = lock(&self.goal);
+        goal.wanted = Wanted::of(settings);
+        let Err(error) = self.next(goal.wanted.clone()).map(|next| self.present.store(next)) else {
+            return Ok(());
+        };
+        let (present, Wanted { auth_clients, user, .. }) = (self.present.load_full(), Wanted::of(settings));
+        let meanwhile = Wanted { auth_clients, user, ..present.wanted.clone() };
+        self.present.store(Arc::new(Present::of(meanwhile, present.keys.clone(), &self.clock)?));
+        Err(error)
+    }
+
+    /// Reads what may replace that which is in use.
+    fn next(&self, wanted: Wanted) -> Result<Arc<Present>, TlsError> {
+        let next = Present::read(wanted, &self.clock)?;
+        next.check_as_node(&self.clock, Duration::ZERO)?;
+        Ok(Arc::new(next))
     }
 
     /// Takes over files that have changed, for ever.
     pub async fn watch(self: Arc<Self>) {
-        let mut last = self.present.load().stamps.clone();
-        loop {
+        let mut last = self.present.load().keys.stamps.clone();
+        for looks in 0_u64.. {
             tokio::time::sleep(LOOK_PAUSE).await;
+            if looks.is_multiple_of(NOTICE_LOOKS)
+                && let Err(error) = self.present.load().check_as_node(&self.clock, NOTICE)
+            {
+                tracing::warn!(%error, "renew this node's certificate: within a day at most, nodes cannot connect with it");
+            }
             let tls = Arc::clone(&self);
             let Ok(now) = blocking(move || tls.look(last)).await else { return };
             last = now;
@@ -159,22 +213,21 @@ impl Tls {
 
     /// Looks at the files, which were as `last` a moment ago; gives how they are now.
     fn look(&self, last: [Stamp; 3]) -> [Stamp; 3] {
-        let _changing = lock(&self.changing);
-        let present = self.present.load_full();
-        let now = present.wanted.stamps();
-        // What still changes is not taken, and what was refused is not tried again until it changes.
-        if now == present.stamps || now != last {
+        let mut goal = lock(&self.goal);
+        let (present, now) = (self.present.load_full(), goal.wanted.stamps());
+        // What still changes is not taken. What was refused is tried again: it may have become readable, or valid.
+        if now == present.keys.stamps && goal.wanted == present.wanted || now != last {
             return now;
         }
-        match Present::read(present.wanted.clone(), &self.clock) {
+        match self.next(goal.wanted.clone()) {
             Ok(next) => {
-                self.present.store(Arc::new(next));
-                tracing::info!(certificate = %present.wanted.cert_file.display(), "new TLS files are in use");
+                self.present.store(next);
+                tracing::info!(certificate = %goal.wanted.cert_file.display(), "new TLS files are in use");
             }
+            Err(_) if goal.told.as_ref() == Some(&now) => {}
             Err(error) => {
                 tracing::warn!(%error, "the TLS files have changed and cannot be used; new connections get the old ones");
-                let kept = Present { stamps: now.clone(), ..Present::clone(&present) };
-                self.present.store(Arc::new(kept));
+                goal.told = Some(now.clone());
             }
         }
         now
@@ -223,6 +276,7 @@ impl Wanted {
             // Without a port for them nobody asks about their certificates.
             auth_clients: if settings.has_clients() { settings.auth_clients } else { AuthClients::No },
             user: settings.auth_clients_user,
+            is_for_nodes: settings.cluster,
         }
     }
 
@@ -234,11 +288,26 @@ impl Wanted {
 impl Present {
     fn read(wanted: Wanted, clock: &Clock) -> Result<Self, TlsError> {
         let stamps = wanted.stamps();
-        let provider = provider();
-        let own = files::own(&wanted.cert_file, &wanted.key_file, &provider)?;
-        let own = Arc::new(SingleCertAndKey::from(own));
+        let own = Arc::new(files::own(&wanted.cert_file, &wanted.key_file, &provider())?);
         let has_authorities = !wanted.ca_cert_file.as_os_str().is_empty();
         let roots = has_authorities.then(|| files::authorities(&wanted.ca_cert_file)).transpose()?;
+        Self::of(wanted, Keys { stamps, own, roots }, clock)
+    }
+
+    /// Would a node with the same authorities take this one's certificate, so far `ahead` of now?
+    fn check_as_node(&self, clock: &Clock, ahead: Duration) -> Result<(), TlsError> {
+        let roots = self.keys.roots.clone().filter(|_| self.wanted.is_for_nodes);
+        let Some((roots, (own, between))) = roots.zip(self.keys.own.cert.split_first()) else {
+            return Ok(());
+        };
+        let then = UnixTime::since_unix_epoch(Duration::from_millis(clock.wall_ms()) + ahead);
+        let checked = AnyNode::new(roots, provider()).check(own, between, then);
+        checked.map_err(|why| TlsError::NoNode(self.wanted.cert_file.clone(), why))
+    }
+
+    fn of(wanted: Wanted, keys: Keys, clock: &Clock) -> Result<Self, TlsError> {
+        let (provider, roots) = (provider(), keys.roots.clone());
+        let own = Arc::new(SingleCertAndKey::from(Arc::clone(&keys.own)));
         let time: Arc<dyn TimeProvider> = Arc::new(WallTime(clock.clone()));
         let server = || {
             ServerConfig::builder_with_details(provider.clone(), time.clone())
@@ -271,7 +340,7 @@ impl Present {
             dialing.resumption = Resumption::disabled();
             Ok::<_, rustls::Error>((Arc::new(accepting), Arc::new(dialing)))
         });
-        Ok(Self { wanted, stamps, clients, readers, nodes: nodes.transpose()? })
+        Ok(Self { wanted, keys, clients, readers, nodes: nodes.transpose()? })
     }
 }
 

@@ -30,7 +30,8 @@ impl AnyNode {
         Self { roots, provider }
     }
 
-    fn check(
+    /// Is this the certificate of a node at that moment?
+    pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],

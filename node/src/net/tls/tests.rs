@@ -74,7 +74,7 @@ async fn new_files_are_taken_over_and_broken_ones_are_not() {
     let settings = authority.settings(directory.path(), "first", &[]);
     let node = Tls::open(&settings, &Clock::system()).unwrap();
     let shown = async || visit(&client, &node).await.0.unwrap();
-    let first = node.present.load().stamps.clone();
+    let first = node.present.load().keys.stamps.clone();
     assert_eq!(node.look(first.clone()), first);
 
     authority.settings(directory.path(), "second", &[]);
@@ -86,9 +86,8 @@ async fn new_files_are_taken_over_and_broken_ones_are_not() {
     let whole = fs::read(&settings.cert_file).unwrap();
     fs::write(&settings.cert_file, &whole[..whole.len() / 2]).unwrap();
     let broken = node.look(changed);
-    node.look(broken.clone());
+    node.look(broken);
     assert_eq!(shown().await, "second");
-    assert_eq!(node.present.load().stamps, broken, "it is not tried again");
 
     // Other settings: all or nothing.
     let elsewhere = tempfile::tempdir().unwrap();
@@ -99,6 +98,37 @@ async fn new_files_are_taken_over_and_broken_ones_are_not() {
     assert_eq!(shown().await, "second");
     node.set(&third).unwrap();
     assert_eq!(shown().await, "third");
+}
+
+#[test]
+fn a_certificate_that_other_nodes_would_refuse_replaces_none() {
+    let [here, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let ours = Authority::new().settings(here.path(), "node", &[]);
+    let node = Tls::open(&ours, &Clock::system()).unwrap();
+    let theirs = Authority::new().settings(elsewhere.path(), "node", &[]);
+    let foreign = TlsSettings { ca_cert_file: ours.ca_cert_file.clone(), ..theirs };
+    node.check(&foreign).expect("clients may trust another authority than they are trusted by");
+    assert!(matches!(node.set(&TlsSettings { cluster: true, ..foreign }), Err(TlsError::NoNode(..))));
+    node.set(&TlsSettings { cluster: true, ..ours }).unwrap();
+    let ages = Duration::from_secs(5000 * 365 * 24 * 3600);
+    assert!(node.present.load().check_as_node(&Clock::system(), ages).is_err());
+}
+
+#[tokio::test]
+async fn agreed_files_are_waited_for_and_clients_are_asked_for_certificates_meanwhile() {
+    let (authority, [here, later]) = (Authority::new(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    let open = TlsSettings { auth_clients: AuthClients::No, ..authority.settings(here.path(), "old", &[]) };
+    let node = Tls::open(&open, &Clock::system()).unwrap();
+    let agreed =
+        TlsSettings { auth_clients: AuthClients::Yes, ..authority.settings(later.path(), "new", &[]) };
+    fs::remove_file(&agreed.key_file).unwrap();
+    let no_client = authority.tls("server", &[Usage::ServerAuth]);
+    assert!(visit(&no_client, &node).await.1.is_ok());
+    assert!(node.follow(&agreed).is_err());
+    assert!(visit(&no_client, &node).await.1.is_err());
+    authority.settings(later.path(), "new", &[]);
+    node.look(node.look(Default::default()));
+    assert_eq!(visit(&authority.tls("client", &[]), &node).await.0.unwrap(), "new");
 }
 
 #[tokio::test]
