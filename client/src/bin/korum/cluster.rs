@@ -36,6 +36,9 @@ pub enum Loss {
     /// All copies of some were gone.
     #[error("the cluster has lost partitions meanwhile")]
     Partitions,
+    /// Some keys went by the old numbers, some by the new ones.
+    #[error("databases were swapped meanwhile")]
+    Swap,
     /// It cannot be asked.
     #[error("no node tells whether partitions were lost meanwhile")]
     Unknown,
@@ -79,7 +82,9 @@ impl Cluster {
     pub async fn loss(&mut self) -> Option<Loss> {
         let Ok(now) = self.look_again().await else { return Some(Loss::Unknown) };
         let (then, now) = (&self.view.map, &now.map);
-        (now.cluster_id != then.cluster_id || now.lost_total > then.lost_total).then_some(Loss::Partitions)
+        (now.cluster_id != then.cluster_id || now.lost_total > then.lost_total)
+            .then_some(Loss::Partitions)
+            .or((now.databases().swaps() > then.databases().swaps()).then_some(Loss::Swap))
     }
 
     /// Asks every node that is up, all at once, and returns the answers of those that gave one.

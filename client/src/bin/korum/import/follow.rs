@@ -211,7 +211,7 @@ pub async fn run(server: &mut Server, writer: &mut Writer, options: &Options) ->
         }
         server.acknowledge(taken as u64).await?;
         if asked.elapsed() >= TELL_EVERY {
-            if writer.loss().await == Some(Loss::Partitions) {
+            if matches!(writer.loss().await, Some(Loss::Partitions | Loss::Swap)) {
                 return Err(Stopped("changes do not bring back what is lost".to_owned()));
             }
             // This also keeps the connection open at servers that close idle ones.
