@@ -44,6 +44,17 @@ pub enum Loss {
     Unknown,
 }
 
+/// Counts of evicted keys, by node.
+pub struct Evicted(BTreeMap<NodeId, u64>);
+
+impl Evicted {
+    /// How many have gone since then at least: a node that has ended took its count with it.
+    pub fn since(&self, before: &Self) -> u64 {
+        let at = |(id, &now): (&NodeId, &u64)| Some(now.checked_sub(*before.0.get(id)?).unwrap_or(now));
+        self.0.iter().filter_map(at).sum()
+    }
+}
+
 impl Cluster {
     /// Finds the cluster through the first address that answers.
     ///
@@ -100,10 +111,10 @@ impl Cluster {
         asked.join_all().await.into_iter().flatten().collect()
     }
 
-    /// Keys that went because memory was short, since the nodes that answer were started.
-    pub async fn evicted(&self) -> u64 {
+    /// Keys that went because memory was short, at each node that answers, since it was started.
+    pub async fn evicted(&self) -> Evicted {
         let loads = self.ask_all(&["KORUM", "LOAD"]).await;
-        loads.values().filter_map(|load| load["evicted_keys"].as_u64()).sum()
+        Evicted(loads.iter().filter_map(|(&id, load)| Some((id, load["evicted_keys"].as_u64()?))).collect())
     }
 
     /// The node that is called so; a port alone is one of this machine.
@@ -161,4 +172,15 @@ async fn map(door: &mut Node) -> Result<View, Failure> {
     let wrong = |what: String| Failure::Refused(format!("the map of {} is broken: {what}", door.address));
     let map: ClusterMap = wire::decode(map).map_err(|error| wrong(error.to_string()))?;
     View::checked(map).map_err(|violations| wrong(violations.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_has_ended_or_begun_again_hides_no_evictions_of_others() {
+        let counts = |counts: &[u64]| Evicted((1..).map(NodeId).zip(counts.iter().copied()).collect());
+        assert_eq!(counts(&[120, 3]).since(&counts(&[100, 100, 100])), 23);
+    }
 }

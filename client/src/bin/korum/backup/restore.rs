@@ -87,7 +87,7 @@ pub async fn run(
         Failure::Unavailable(text) => Failure::Unknown(text),
         failure => failure,
     })?;
-    let evicted = cluster.evicted().await.saturating_sub(evicted_before);
+    let evicted = cluster.evicted().await.since(&evicted_before);
     let mut text =
         format!("{} keys were restored; those that have expired since are gone.", units::count(keys));
     if evicted > 0 {

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 pub use self::clock::Clock;
 pub use self::large::{Large, Whole};
 use crate::args::Access;
-use crate::cluster::{Cluster, Loss, address};
+use crate::cluster::{Cluster, Evicted, Loss, address};
 use crate::failure::Failure;
 
 /// Keys of a batch: the cost of a round trip is shared by so many.
@@ -172,7 +172,7 @@ pub struct Terms {
 /// Brings keys to one cluster.
 pub struct Writer {
     cluster: Cluster,
-    evicted_before: u64,
+    evicted_before: Evicted,
     builder: ClientBuilder,
     keeps: bool,
     into: Option<u8>,
@@ -229,7 +229,7 @@ impl Writer {
 
     /// Keys of the cluster that went since it was found, because memory was short.
     pub async fn evicted(&self) -> u64 {
-        self.cluster.evicted().await.saturating_sub(self.evicted_before)
+        self.cluster.evicted().await.since(&self.evicted_before)
     }
 
     /// What the cluster has lost since it was found.
