@@ -92,6 +92,7 @@ impl ClientBuilder {
                 overdue_grace: OVERDUE_GRACE,
                 is_own: false,
                 reads_copies: false,
+                is_strong: false,
                 near: None,
                 database: 0,
                 client_ports_only: false,
@@ -192,6 +193,13 @@ impl ClientBuilder {
     #[must_use]
     pub fn client_ports_only(mut self) -> Self {
         self.links.client_ports_only = true;
+        self
+    }
+
+    /// Writes wait for all copies also where nodes have `consistency async`, if the user may say `KORUM CONSISTENCY`.
+    #[must_use]
+    pub fn prefer_strong(mut self) -> Self {
+        self.links.is_strong = true;
         self
     }
 

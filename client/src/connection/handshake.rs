@@ -97,5 +97,8 @@ fn greeting(settings: &LinkSettings) -> (BytesMut, usize, usize) {
     }
     encode_request(&["CLIENT", "SETINFO", "LIB-NAME", "korum-client"], &mut request);
     encode_request(&["CLIENT", "SETINFO", "LIB-VER", env!("CARGO_PKG_VERSION")], &mut request);
-    (request, essential, essential + 2)
+    if settings.is_strong {
+        encode_request(&["KORUM", "CONSISTENCY", "strong"], &mut request);
+    }
+    (request, essential, essential + 2 + usize::from(settings.is_strong))
 }

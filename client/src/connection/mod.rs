@@ -49,6 +49,8 @@ pub(crate) struct LinkSettings {
     pub(crate) is_own: bool,
     /// `READONLY`: the node answers reads from its copies.
     pub(crate) reads_copies: bool,
+    /// `KORUM CONSISTENCY strong`, whatever the node is set to.
+    pub(crate) is_strong: bool,
     /// `CLIENT TRACKING`: the node tells what is outdated of that which was read here.
     pub(crate) near: Option<Arc<Near>>,
     /// `SELECT`: which database the commands are about. Only client ports have others than 0.

@@ -289,7 +289,12 @@ impl Door {
             Some(node) => node,
             None => {
                 let address = &self.doors[self.turn % self.doors.len()];
-                self.node.insert(Node::connect(address, &self.access).await?)
+                let mut node = Node::connect(address, &self.access).await?;
+                // Under `async` a failover would lose keys that count as restored. A user who may not ask does without.
+                match node.call(&["KORUM", "CONSISTENCY", "strong"]).await {
+                    Ok(_) | Err(Failure::Refused(_)) => self.node.insert(node),
+                    Err(failure) => return Err(failure),
+                }
             }
         };
         let replies: Vec<Reply> = node.call_all(commands).await?;

@@ -200,7 +200,7 @@ impl Writer {
         // The node that was named may be gone before the client of another database begins.
         let known = access.nodes.iter().cloned().chain(cluster.view.map.nodes.values().map(address));
         let access = &Access { nodes: known.collect(), ..access.clone() };
-        let builder = access.client()?.connection_name("korum-import").client_ports_only();
+        let builder = access.client()?.connection_name("korum-import").client_ports_only().prefer_strong();
         let builder = builder.request_deadline(GIVE_UP).connect_deadline(access.patience());
         let mut writer = Self {
             evicted_before: cluster.evicted().await,
