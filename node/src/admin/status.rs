@@ -171,7 +171,9 @@ pub fn verdict(view: &View, state: &NodeState, counts: &Counts) -> String {
             }
         }
         (_, lost @ 1.., ..) if lost == counts.resting => {
-            format!("DEGRADED: {lost} partitions wait for nodes that were stopped; start these again")
+            format!(
+                "DEGRADED: {lost} partitions wait for nodes that were stopped; start these again, or KORUM FORGET them"
+            )
         }
         (_, 1.., ..) => format!("DEGRADED: {} partitions are lost", counts.lost),
         (_, _, 1.., _) => {

@@ -157,7 +157,7 @@ fn heartbeat(shared: &Shared, beat: &Heartbeat) -> HeartbeatReply {
         return HeartbeatReply::NotRegistered;
     }
     if beat.incarnation < known || matches!(record.liveness, Liveness::Down { .. }) {
-        leading.woken.insert(beat.node);
+        leading.woken.insert(beat.node, beat.incarnation);
         return HeartbeatReply::MarkedDown { known };
     }
     let lag = leading.watch.note_lag(beat.node, beat.incarnation, beat.epoch, view.map.epoch, now);
@@ -278,7 +278,7 @@ async fn propose(shared: &Shared, from: NodeId, change: MapChange) -> ControlRep
         MapChange::Resume { node, registration, run, seen } => {
             {
                 let mut leading = lock(&shared.leading);
-                leading.watch.was_stopped |= !leading.woken.remove(&node);
+                leading.watch.was_stopped |= leading.woken.get(&node) != Some(&run);
             }
             if timeout(REACH, shared.consensus.log_applied()).await.is_err() {
                 return ControlReply::Unknown(
@@ -411,9 +411,12 @@ async fn is_there(shared: &Shared, node: NodeId, run: Incarnation, address: &str
     if exchange(shared, node, address, ControlRequest::WhoLeads, HEIR).await.is_err() {
         return false;
     }
-    let is_linked = lock(&shared.leading).watch.is_linked(node, run);
+    let is_linked = {
+        let watch = &lock(&shared.leading).watch;
+        watch.is_linked(node, run) && !watch.is_succeeded(node, run)
+    };
     is_linked
-        || matches!(shared.rpc.probe(node, Purpose::Control, REACH).await, Some(Ok(found)) if found == run)
+        || matches!(shared.rpc.probe(node, Purpose::Control, 3 * HEIR).await, Some(Ok(found)) if found == run)
 }
 
 /// Takes no proposals for a while, and returns when those that it has taken are answered: for a leader that is about to go.

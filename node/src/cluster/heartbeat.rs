@@ -187,7 +187,9 @@ async fn begin_incarnation(shared: &Arc<Shared>, known: Incarnation) -> bool {
             let is_displaced = known > shared.local.incarnation();
             shared.local.set_incarnation(incarnation);
             // Another process has been this node meanwhile.
-            lock(&shared.in_memory).take_if(|_| is_displaced);
+            if is_displaced {
+                *lock(&shared.in_memory) = None;
+            }
             (shared.callbacks.on_reincarnation)(incarnation);
             true
         }

@@ -79,10 +79,10 @@ pub enum Why {
 
 impl Why {
     /// What this makes of the map: what nobody else holds waits for who rests, if all nodes know what that means.
-    /// Where losses are refused it waits for any node that may have it still, since nobody would serve it anyway.
+    /// Where losses are refused it waits for a silent node too, since nobody would serve it anyway.
     #[must_use]
     pub fn change(self, map: &ClusterMap, node: NodeId, incarnation: Incarnation) -> MapChange {
-        let waits = self == Why::Rests || self != Why::Left && map.loss_policy == LossPolicy::Refuse;
+        let waits = self == Why::Rests || (self == Why::Silent && map.loss_policy == LossPolicy::Refuse);
         if waits && map.version() >= REST_SINCE && !makes(Mistake::NobodyRests) {
             MapChange::Rest { node, incarnation }
         } else {
@@ -170,6 +170,12 @@ impl Watch {
     #[must_use]
     pub fn is_linked(&self, node: NodeId, incarnation: Incarnation) -> bool {
         self.links.contains_key(&(node, incarnation))
+    }
+
+    /// Has a later run than this one dialed, or been heard?
+    #[must_use]
+    pub fn is_succeeded(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.met.get(&node).is_some_and(|met| met.incarnation > incarnation)
     }
 
     /// A heartbeat of this run arrived; it uses the map of `epoch`.
@@ -284,7 +290,8 @@ impl Watch {
                 match record.liveness {
                     Liveness::Up => {
                         let why = self.is_gone(node, incarnation, grants, timing, now);
-                        let why = why.and_then(|why| self.may_rest(node, incarnation, why, now));
+                        let why =
+                            why.and_then(|why| self.may_rest(node, incarnation, why, map.loss_policy, now));
                         if why.is_none() {
                             others.push((node, incarnation));
                         }
@@ -319,7 +326,7 @@ impl Watch {
         let rank = |decision: &Decision| match decision {
             Decision::MarkDown { node, incarnation, why: Why::Rests } => match self.met.get(node) {
                 Some(met) if met.rests => 3,
-                Some(met) if met.incarnation > *incarnation => 2,
+                _ if self.is_succeeded(*node, *incarnation) => 2,
                 _ => 1,
             },
             Decision::MarkDown { .. } => 0,
@@ -378,14 +385,22 @@ impl Watch {
     }
 
     /// Whether a run that is gone may have left its copies to the next one; `None` if that is about to say so itself.
-    fn may_rest(&self, node: NodeId, incarnation: Incarnation, why: Why, now: Tick) -> Option<Why> {
+    fn may_rest(
+        &self,
+        node: NodeId,
+        incarnation: Incarnation,
+        why: Why,
+        policy: LossPolicy,
+        now: Tick,
+    ) -> Option<Why> {
         let says_enough =
             |met: &&Met| met.rests || met.incarnation > incarnation || now.since(met.since) >= STOPS;
         let Some(met) = self.met.get(&node).filter(says_enough) else {
             // Others were stopped in good order, and so was probably whoever has not come back since. One that was met
             // and is only silent hangs.
             let is_new = !self.met.contains_key(&node);
-            if self.was_stopped && (why == Why::Gone || is_new && why == Why::Silent) {
+            let is_presumed = self.was_stopped || (is_new && policy == LossPolicy::Refuse);
+            if is_presumed && (why == Why::Gone || is_new && why == Why::Silent) {
                 return Some(Why::Rests);
             }
             let may_hear = is_new && why != Why::Left && now.since(self.observing_since) < RETURNS;

@@ -346,7 +346,11 @@ impl Cluster {
 
     /// The partitions have the roles that a map gives to this run.
     pub fn note_roles(&self, run: Incarnation, seen: Epoch) {
-        *lock(&self.shared.in_memory) = Some(Legacy { run, seen });
+        let mut in_memory = lock(&self.shared.in_memory);
+        // A later run may have found that these copies are of no use.
+        if run == self.shared.local.incarnation() {
+            *in_memory = Some(Legacy { run, seen });
+        }
     }
 
     /// What the store could leave to a later run; `None` if it has nothing that a map may count on.

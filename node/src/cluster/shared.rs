@@ -3,7 +3,7 @@
 //! For: one value that every task holds; the mutexes in it are short and never held across an await.
 //! Not here: anything that decides.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -110,8 +110,8 @@ pub(super) struct Leading {
     pub watch: Watch,
     /// Nodes whose join is under way.
     pub joining: BTreeSet<NodeId>,
-    /// Nodes that were told that they are marked down: they come back without having been stopped.
-    pub woken: BTreeSet<NodeId>,
+    /// Runs that were told that they are marked down: their nodes come back without having been stopped.
+    pub woken: BTreeMap<NodeId, Incarnation>,
     /// This node gives its cluster up to join another: nobody joins it any more.
     pub given_up: bool,
     /// Runs whose end (or exclusion) is being proposed.

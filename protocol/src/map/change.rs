@@ -149,7 +149,7 @@ pub enum MapChange {
         /// Their names and values; `None` gives each node its own value back.
         values: Vec<(String, Option<String>)>,
     },
-    /// As `Register`, by a node whose last run ended in good order and left all its copies to this one. What the map
+    /// As `Register`, by a node whose last run left all its copies to this one, on disk or in memory. What the map
     /// still says that run holds stays with the node: nothing of it can have changed without it. Where the node is the
     /// primary, a new era begins.
     /// In a map of version 10 only that stays which no other node holds.

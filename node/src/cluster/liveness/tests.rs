@@ -247,6 +247,19 @@ fn who_was_met_a_moment_ago_may_have_been_stopping_if_others_were() {
 }
 
 #[test]
+fn where_losses_are_refused_a_node_rests_unless_it_was_seen_to_crash() {
+    for (was_met, why) in [(false, Why::Rests), (true, Why::Gone)] {
+        let mut world = World::new();
+        world.map.loss_policy = LossPolicy::Refuse;
+        if was_met {
+            world.watch.meet(TWO, RUN, 11, world.now);
+        }
+        world.watch.gone(TWO, RUN, world.now);
+        assert_eq!(world.run(3000, |_| ()).unwrap().1, down(why));
+    }
+}
+
+#[test]
 fn a_node_down_for_long_is_excluded_once() {
     let mut world = World::new();
     record_of(&mut world.map, 2).liveness = Liveness::Down { excluded: false };
