@@ -78,7 +78,7 @@ fn save_once(node: &Node, prepare: impl FnOnce(), undo: impl FnOnce()) -> Result
     let version = (run, node.view().map.membership_epoch);
     // A run that never took part has served nothing: what the one before left is still good, if it is still there.
     let is_unused = !node.is_known() && node.cluster().has_legacy();
-    if *left == Some(version) || is_unused && node.config().storage.dir.join(FILE).exists() {
+    if (*left == Some(version) || is_unused) && node.config().storage.dir.join(FILE).exists() {
         return Ok(());
     }
     prepare();
