@@ -219,12 +219,8 @@ fn is_alone(shared: &Shared) -> bool {
 
 /// Answers a node that wants this one to join its cluster.
 pub(super) async fn asked(shared: &Arc<Shared>, from: NodeId, seeds: Vec<String>) -> ControlReply {
-    let is_valid = |seed: &String| seed.len() <= ADDRESS_BYTES_MAX && !seed.contains(['\r', '\n']);
-    if seeds.is_empty() || seeds.len() > SEEDS_MAX || !seeds.iter().all(is_valid) {
-        return ControlReply::CannotMeet(CannotMeet::Unreachable {
-            address: String::new(),
-            why: "the addresses are not valid".into(),
-        });
+    if seeds.is_empty() || seeds.len() > SEEDS_MAX || !seeds.iter().all(|seed| is_valid(seed)) {
+        return not_valid();
     }
     // A task of its own, because the handler is dropped when the connection ends.
     let work = tokio::spawn(give_up_to(Arc::clone(shared), from, seeds));
@@ -242,7 +238,19 @@ async fn give_up_to(shared: Arc<Shared>, from: NodeId, seeds: Vec<String>) -> Re
 
 /// Answers a node that would join this one's cluster.
 pub(super) async fn may_join(shared: &Arc<Shared>, from: NodeId, address: &str) -> ControlReply {
+    if !is_valid(address) {
+        return not_valid();
+    }
     dial_back(shared, from, address).await.map_or_else(ControlReply::CannotMeet, |_| ControlReply::Noted)
+}
+
+fn is_valid(address: &str) -> bool {
+    address.len() <= ADDRESS_BYTES_MAX && !address.contains(['\r', '\n'])
+}
+
+fn not_valid() -> ControlReply {
+    let why = "the addresses are not valid".into();
+    ControlReply::CannotMeet(CannotMeet::Unreachable { address: String::new(), why })
 }
 
 async fn dial_back(shared: &Arc<Shared>, from: NodeId, address: &str) -> Result<Turn, CannotMeet> {
