@@ -183,6 +183,9 @@ impl Tls {
             return Ok(());
         };
         let (present, Wanted { auth_clients, user, .. }) = (self.present.load_full(), Wanted::of(settings));
+        // Names in certificates of the old authorities are not meant.
+        let has_authorities = present.wanted.ca_cert_file == settings.ca_cert_file;
+        let user = if has_authorities || user == present.wanted.user { user } else { CertificateUser::Off };
         let meanwhile = Wanted { auth_clients, user, ..present.wanted.clone() };
         self.present.store(Arc::new(Present::of(meanwhile, present.keys.clone(), &self.clock)?));
         Err(error)
@@ -216,7 +219,7 @@ impl Tls {
         let mut goal = lock(&self.goal);
         let (present, now) = (self.present.load_full(), goal.wanted.stamps());
         // What still changes is not taken. What was refused is tried again: it may have become readable, or valid.
-        if now == present.keys.stamps && goal.wanted == present.wanted || now != last {
+        if (now == present.keys.stamps && goal.wanted == present.wanted) || now != last {
             return now;
         }
         match self.next(goal.wanted.clone()) {
@@ -291,6 +294,9 @@ impl Present {
         let own = Arc::new(files::own(&wanted.cert_file, &wanted.key_file, &provider())?);
         let has_authorities = !wanted.ca_cert_file.as_os_str().is_empty();
         let roots = has_authorities.then(|| files::authorities(&wanted.ca_cert_file)).transpose()?;
+        if roots.is_none() && wanted.auth_clients != AuthClients::No {
+            return Err(TlsError::NoAuthorities);
+        }
         Self::of(wanted, Keys { stamps, own, roots }, clock)
     }
 
@@ -315,8 +321,11 @@ impl Present {
         };
         let readers = Arc::new(server()?.with_no_client_auth().with_cert_resolver(own.clone()));
         let clients = match (wanted.auth_clients, &roots) {
-            (AuthClients::No, _) => readers.clone(),
-            (AuthClients::Yes | AuthClients::Optional, None) => return Err(TlsError::NoAuthorities),
+            (AuthClients::No, _) | (AuthClients::Optional, None) => readers.clone(),
+            (AuthClients::Yes, None) => {
+                let nobody = Arc::new(AnyNode::new(Arc::new(RootCertStore::empty()), provider.clone()));
+                Arc::new(server()?.with_client_cert_verifier(nobody).with_cert_resolver(own.clone()))
+            }
             (asked, Some(roots)) => {
                 let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
                 let verifier =

@@ -117,7 +117,11 @@ fn a_certificate_that_other_nodes_would_refuse_replaces_none() {
 #[tokio::test]
 async fn agreed_files_are_waited_for_and_clients_are_asked_for_certificates_meanwhile() {
     let (authority, [here, later]) = (Authority::new(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
-    let open = TlsSettings { auth_clients: AuthClients::No, ..authority.settings(here.path(), "old", &[]) };
+    let open = TlsSettings {
+        auth_clients: AuthClients::No,
+        ca_cert_file: PathBuf::new(),
+        ..authority.settings(here.path(), "old", &[])
+    };
     let node = Tls::open(&open, &Clock::system()).unwrap();
     let agreed =
         TlsSettings { auth_clients: AuthClients::Yes, ..authority.settings(later.path(), "new", &[]) };
