@@ -248,3 +248,18 @@ fn a_cluster_that_lacks_a_database_of_the_backup_is_left_as_it_is() {
     assert_eq!(korum(&target, &["restore", "--replace"], directory.path()).status.code(), Some(4));
     assert_eq!(answers(&mut target.client(0), &["GET key"]), [Reply::from("ours")]);
 }
+
+#[test]
+fn a_backup_in_which_databases_were_swapped_says_so() {
+    let (cluster, directory) = (Cluster::start(1), tempfile::tempdir().expect("a directory"));
+    let mut client = cluster.client(0);
+    let output = std::thread::scope(|scope| {
+        let backup = scope.spawn(|| korum(&cluster, &["backup"], directory.path()));
+        while !backup.is_finished() {
+            assert!(client.call("SWAPDB 0 1").expect("SWAPDB").is_ok());
+        }
+        backup.join().expect("it ends")
+    });
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stdout).contains("swapped"), "{output:?}");
+}
