@@ -25,7 +25,7 @@ impl Sim {
     fn step(&mut self) {
         let at = self.any_node();
         let wire = (!self.wires.is_empty()).then(|| self.random.random_range(0..self.wires.len()));
-        match (self.random.random_range(0..102), wire) {
+        match (self.random.random_range(0..104), wire) {
             (0..12, _) => self.execute(at, true),
             (12..18, _) => self.execute(at, false),
             (18..26, _) => self.settle(),
@@ -51,9 +51,30 @@ impl Sim {
             }
             (97, _) => self.drop_lagging(at),
             (98, _) => self.change_membership(),
-            (100.., Some(wire)) => self.wires[wire].is_overfull = self.chance(4),
+            (102.., _) if self.chance(4) => self.break_under_writes(),
+            (100..102, Some(wire)) => self.wires[wire].is_overfull = self.chance(4),
             _ => {}
         }
+    }
+
+    /// The primary's links break with writes at every point of their way, and are opened again.
+    fn break_under_writes(&mut self) {
+        let Some(at) = self.latest().row(PARTITION).primary.map(|id| id.0 as usize - 1) else { return };
+        let is_open = |wire: &usize| self.wires[*wire].from == at && !self.wires[*wire].link.is_broken();
+        let wires: Vec<_> = (0..self.wires.len()).filter(is_open).collect();
+        self.carry();
+        for _ in 0..6 {
+            self.execute(at, true);
+            self.check();
+            for &wire in &wires {
+                let steps = [Self::send, Self::send_last_piece, Self::deliver, Self::hear];
+                steps[..self.random.random_range(0..=steps.len())].iter().for_each(|step| step(self, wire));
+            }
+        }
+        for wire in wires {
+            self.close(&Arc::clone(&self.wires[wire].link));
+        }
+        (0..NODES).for_each(|to| self.open(at, to));
     }
 
     fn describe(&self) -> String {
