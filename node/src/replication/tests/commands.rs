@@ -157,6 +157,7 @@ impl Sim {
         for (at, node) in self.nodes.iter().enumerate() {
             check_services(&node.partition.keyspace);
             let position = node.partition.history.position();
+            self.founders.retain(|&founder| founder != id(at) || position.is_none());
             // What stands still has seldom changed, and reading it takes long.
             let stands = std::mem::replace(&mut self.stood[at], position) == position;
             let Some(position) = position.filter(|_| !stands || self.looks.is_multiple_of(16)) else {
@@ -172,7 +173,10 @@ impl Sim {
                 continue; // that run is gone, and nobody has noticed yet
             }
             let is_whole = node.partition.history.position().is_some() || node.partition.keyspace.is_empty();
-            assert!(is_whole, "{holder:?} holds a mixture of two contents");
+            assert!(
+                is_whole || self.founders.contains(&holder),
+                "{holder:?} holds a mixture of two contents"
+            );
             for (&key, &known) in &self.known {
                 let found = value_of(&node.partition.keyspace, key);
                 assert!(found >= known, "{holder:?} holds {found} for key {key}, {known} was acknowledged");

@@ -70,6 +70,7 @@ impl Sim {
         let author = Author { node: id(at), run, epoch: Epoch(0), seed: 1, partitions: 1 };
         let (store, mut file) = (self.lend(at), Vec::new());
         copies::write(&store, &author, self.chunk_bytes, &mut file, || false).unwrap();
+        std::mem::swap(&mut *store.lock(PARTITION), &mut self.nodes[at].partition);
         self.left[at] = Some(file);
     }
 

@@ -119,6 +119,8 @@ pub(super) struct Sim {
     pub(super) contents: BTreeMap<Position, Content>,
     /// Where each node's copy stood at the last look.
     pub(super) stood: [Option<Position>; NODES],
+    /// Holders of the first map that have had no position yet. In a cluster a copy has one before it is a holder.
+    pub(super) founders: Vec<NodeId>,
     pub(super) looks: u64,
     /// The newest value of each key that was acknowledged or shown.
     pub(super) known: BTreeMap<u64, u64>,
@@ -261,6 +263,7 @@ impl Sim {
             random,
             backlog_max,
             chunk_bytes,
+            founders: view.row(PARTITION).holders.to_vec(),
             views: vec![view],
             nodes,
             wires: Vec::new(),
