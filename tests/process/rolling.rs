@@ -66,8 +66,17 @@ fn a_cluster_that_misses_a_copy_says_no() {
 
 #[test]
 fn a_node_that_stops_while_another_is_slow_hands_over_when_that_is_back() {
+    stop_the_leader_beside_a_pause(Duration::from_millis(400));
+}
+
+#[test]
+fn a_leader_that_stops_hands_over_although_a_slow_node_wakes_with_an_election() {
+    stop_the_leader_beside_a_pause(Duration::from_millis(2200));
+}
+
+fn stop_the_leader_beside_a_pause(pause: Duration) {
     let _alone = alone();
-    let mut cluster = Cluster::start_with(3, &["--lease", "5s"]);
+    let mut cluster = Cluster::start_with(3, &["--lease", "10s"]);
     let leader = cluster.leader().expect("a leader");
     let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let key = cluster.key_of("key:", leader);
@@ -77,12 +86,12 @@ fn a_node_that_stops_while_another_is_slow_hands_over_when_that_is_back() {
     cluster.pause(slow);
     cluster.client(leader).send(&request("SHUTDOWN")).expect("it is sent");
     // The fault: longer than it is asked whether it is there.
-    std::thread::sleep(Duration::from_millis(400));
+    std::thread::sleep(pause);
     cluster.resume(slow);
     let resumed = Instant::now();
     assert_eq!(client.call(&format!("GET {key}")).expect("GET"), "value".into());
     assert!(cluster.wait_ended(leader, PATIENCE));
-    assert!(resumed.elapsed() < Duration::from_secs(4), "it ended after {:?}", resumed.elapsed());
+    assert!(resumed.elapsed() < Duration::from_secs(3), "it ended after {:?}", resumed.elapsed());
 }
 
 fn load(name: &'static str) -> Load {

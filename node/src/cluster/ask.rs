@@ -178,7 +178,7 @@ pub(super) async fn find_leader(shared: &Shared) {
 
 /// Has the leader agree that this node stops; false if that took too long.
 pub(super) async fn leave(shared: &Shared, request: &ControlRequest, limit: Duration) -> bool {
-    let end = shared.clock.now() + limit;
+    let (mut end, mut led) = (shared.clock.now() + limit, shared.leads());
     while shared.clock.now() < end {
         match ask_leader(shared, request.clone(), limit.min(LEAVE)).await {
             Ok(ControlReply::Proposed { .. }) => {
@@ -190,6 +190,8 @@ pub(super) async fn leave(shared: &Shared, request: &ControlRequest, limit: Dura
                 return true;
             }
             Ok(ControlReply::Refused(_)) => return true,
+            // It may have spent all the time waiting for its heirs.
+            _ if led && !shared.leads() => (end, led) = (shared.clock.now() + limit, false),
             _ => sleep(PAUSE).await,
         }
     }

@@ -324,10 +324,12 @@ async fn leave(shared: &Shared, node: NodeId, incarnation: Incarnation, why: Why
     if why == Why::Rests {
         lock(&shared.leading).watch.rests(node, incarnation);
     }
-    if !shared.leads() {
-        return not_leader(shared);
+    tokio::select! {
+        biased;
+        // A slow heir may wake with an election: its heartbeats go elsewhere then.
+        () = shared.follows() => return not_leader(shared),
+        () = see_heirs(shared, node) => {}
     }
-    see_heirs(shared, node).await;
     let turn = Departing::begin(shared, node, incarnation).await;
     {
         let mut leading = lock(&shared.leading);

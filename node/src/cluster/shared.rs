@@ -140,6 +140,11 @@ impl Shared {
         *self.consensus.leader().borrow() == Some(self.me())
     }
 
+    /// Returns when this node does not lead.
+    pub async fn follows(&self) {
+        let _ = self.consensus.leader().wait_for(|leader| *leader != Some(self.me())).await;
+    }
+
     /// Who leads, as this node would tell another one.
     pub fn leader_hint(&self) -> LeaderHint {
         let leader = *self.consensus.leader().borrow();
