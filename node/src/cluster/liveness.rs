@@ -393,8 +393,8 @@ impl Watch {
         policy: LossPolicy,
         now: Tick,
     ) -> Option<Why> {
-        let says_enough =
-            |met: &&Met| met.rests || met.incarnation > incarnation || now.since(met.since) >= STOPS;
+        let is_back = self.is_succeeded(node, incarnation);
+        let says_enough = |met: &&Met| met.rests || is_back || now.since(met.since) >= STOPS;
         let Some(met) = self.met.get(&node).filter(says_enough) else {
             // Others were stopped in good order, and so was probably whoever has not come back since. One that was met
             // and is only silent hangs.
@@ -406,7 +406,6 @@ impl Watch {
             let may_hear = is_new && why != Why::Left && now.since(self.observing_since) < RETURNS;
             return Some(why).filter(|_| !may_hear);
         };
-        let is_back = met.incarnation > incarnation;
         // Nobody can register while there is no leader.
         if is_back && now.since(met.since.max(self.observing_since)) < BACK {
             return None;
