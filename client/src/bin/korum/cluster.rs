@@ -44,6 +44,13 @@ pub enum Loss {
     Unknown,
 }
 
+impl Loss {
+    /// Is it known that the work has to begin anew?
+    pub fn is_certain(self) -> bool {
+        !matches!(self, Self::Unknown)
+    }
+}
+
 /// Counts of evicted keys, by node.
 pub struct Evicted(BTreeMap<NodeId, u64>);
 

@@ -211,7 +211,7 @@ pub async fn run(server: &mut Server, writer: &mut Writer, options: &Options) ->
         }
         server.acknowledge(taken as u64).await?;
         if asked.elapsed() >= TELL_EVERY {
-            if matches!(writer.loss().await, Some(Loss::Partitions | Loss::Swap)) {
+            if writer.loss().await.is_some_and(Loss::is_certain) {
                 return Err(Stopped("changes do not bring back what is lost".to_owned()));
             }
             // This also keeps the connection open at servers that close idle ones.

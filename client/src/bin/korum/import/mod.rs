@@ -208,7 +208,7 @@ impl Report {
         }
         if let Some((why, at)) = &self.stopped {
             let next = match at {
-                _ if matches!(self.loss, Some(Loss::Partitions | Loss::Swap)) => String::new(),
+                _ if self.loss.is_some_and(Loss::is_certain) => String::new(),
                 Some(at) => format!("; what is written stays, and --from {at} goes on there"),
                 None if self.written.as_ref().is_some_and(|done| done.written > 0) => {
                     "; what is written stays".to_owned()
