@@ -23,7 +23,7 @@ fn a_node_without_a_vote() {
 fn bar(nodes: usize, choose: fn(usize) -> usize) {
     let _alone = alone();
     let cluster = Cluster::start_networked(nodes, &[]);
-    let barred = choose(cluster.leader().expect("a leader"));
+    let barred = choose(cluster.leader());
     let mut client = cluster.client((barred + 1) % nodes);
     client.patience(PATIENCE).expect("a socket");
     let pairs: String = (0..KEYS).map(|number| format!(" k{number} v")).collect();

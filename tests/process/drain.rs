@@ -68,7 +68,7 @@ fn a_leader_of_three_that_is_stopped_while_it_is_drained_leaves_a_quorum() {
     for _ in 0..size(3, 20) {
         let mut cluster = Cluster::start(3);
         load_keys(&cluster, 1_000);
-        let leader = cluster.leader().expect("a leader");
+        let leader = cluster.leader();
         let other = (leader + 1) % 3;
         let drain = format!("KORUM DRAIN {}", cluster.id(leader));
         assert_eq!(cluster.client(other).call(&drain).expect("DRAIN").error(), None);

@@ -347,15 +347,13 @@ fn what_a_script_publishes_comes_before_what_is_published_after_it_has_run() {
 #[test]
 fn a_script_that_publishes_is_answered_though_a_node_is_not_reached() {
     let _alone = alone();
-    let cluster = Cluster::start_networked(3, &["--replication", "1"]);
-    let leader = cluster.leader().expect("a leader");
-    let (primary, unreached) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (cluster, primary, unreached) = Cluster::start_with_two_followers(&["--replication", "1"]);
     let key = (0..).map(|number| format!("k{number}")).find(|key| cluster.primary_of(key) == primary);
     let script = "redis.call('publish','news','a')return(redis.call('incr',KEYS[1]))";
     let eval = format!("EVAL {script} 1 {}", key.expect("a key"));
     let mut listener = listener(cluster.nodes[primary].client, "SUBSCRIBE news");
     cluster.network().set_between(&[primary], &[unreached], Way::Stalled);
-    for (count, through) in [(1, leader), (2, primary)] {
+    for (count, through) in [(1, cluster.leader()), (2, primary)] {
         assert_eq!(ask(&mut cluster.client(through), &eval).integer(), Some(count));
         assert_eq!(listener.reply().expect("a message").items()[2].text(), "a");
     }

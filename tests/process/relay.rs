@@ -149,7 +149,7 @@ fn each_reads_its_own_database_and_only_what_it_may_also_while_events_are_told()
 #[test]
 fn a_silent_node_holds_up_only_those_who_need_it_and_no_write_is_seen_before_it_has_it() {
     let cluster = Cluster::start_with(3, &[PATIENT, &["--replication", "3"]].concat());
-    let leader = cluster.leader().expect("a leader");
+    let leader = cluster.leader();
     let [entry, primary, silent] = [0, 1, 2].map(|step| (leader + step) % 3);
     let (written, of_silent) = (cluster.key_of("key:", primary), cluster.key_of("key:", silent));
     let untouched = cluster.key_of("other:", primary);

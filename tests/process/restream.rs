@@ -26,9 +26,7 @@ struct Scene {
 impl Scene {
     fn new(items: i64, flags: &[&str]) -> Self {
         let common = ["--replication", "3", "--partitions", "64", "--request-timeout", "60s"];
-        let cluster = Cluster::start_networked(3, &[&common, flags].concat());
-        let leader = cluster.leader().expect("a leader");
-        let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
+        let (cluster, primary, replica) = Cluster::start_with_two_followers(&[&common, flags].concat());
         let (key, mut client) = (cluster.key_of("list", primary), cluster.client(primary));
         let push = format!("RPUSH {key}{}", format!(" {}", "v".repeat(ITEM_BYTES)).repeat(20));
         (0..items / 20).for_each(|_| assert_eq!(client.call(&push).expect("RPUSH").error(), None));

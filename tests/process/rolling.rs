@@ -77,7 +77,7 @@ fn a_leader_that_stops_hands_over_although_a_slow_node_wakes_with_an_election() 
 fn stop_the_leader_beside_a_pause(pause: Duration) {
     let _alone = alone();
     let mut cluster = Cluster::start_with(3, &["--lease", "10s"]);
-    let leader = cluster.leader().expect("a leader");
+    let leader = cluster.leader();
     let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let key = cluster.key_of("key:", leader);
     let mut client = cluster.client(other);

@@ -29,9 +29,7 @@ fn a_replica_that_was_dropped_is_not_waited_for_again_before_it_has_caught_up() 
 }
 
 fn longest_write_behind_a_drop() -> Duration {
-    let cluster = Cluster::start_networked(3, &["--replication", "3"]);
-    let leader = cluster.leader().expect("a leader");
-    let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (cluster, primary, replica) = Cluster::start_with_two_followers(&["--replication", "3"]);
     let (mut client, command) = (cluster.client(primary), format!("INCR {}", cluster.key_of("k", primary)));
     let mut write = || {
         let began = Instant::now();
@@ -50,9 +48,7 @@ fn longest_write_behind_a_drop() -> Duration {
 #[test]
 fn a_copy_that_nobody_writes_outlasts_its_link() {
     let _alone = alone();
-    let cluster = Cluster::start_networked(3, &["--replication", "3"]);
-    let leader = cluster.leader().expect("a leader");
-    let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (cluster, primary, replica) = Cluster::start_with_two_followers(&["--replication", "3"]);
     let [first, second, unwritten] = ["a", "b", "c"].map(|name| cluster.key_of(name, primary));
     let mut client = cluster.client(primary);
     let mut write = |key| assert!(client.call(&format!("SET {key} v")).expect("SET").is_ok());
@@ -73,12 +69,14 @@ fn a_copy_that_nobody_writes_outlasts_its_link() {
 
 fn write_while_cut_off(value_bytes: usize, consistency: &str) {
     let _alone = alone();
-    let cluster = Cluster::start_networked(
-        3,
-        &["--replication", "3", "--consistency", consistency, "--maxmemory", "256mb"],
-    );
-    let leader = cluster.leader().expect("a leader");
-    let (primary, replica) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (cluster, primary, replica) = Cluster::start_with_two_followers(&[
+        "--replication",
+        "3",
+        "--consistency",
+        consistency,
+        "--maxmemory",
+        "256mb",
+    ]);
     let mut keys = (0..).map(|number| format!("k{number}")).filter(|key| cluster.primary_of(key) == primary);
     let [busy, quiet, unwritten] = [(); 3].map(|()| keys.next().expect("a key"));
     let mut client = cluster.client(primary);

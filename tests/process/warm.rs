@@ -80,7 +80,9 @@ fn nodes_that_are_started_again_while_there_is_no_quorum_keep_their_copies() {
     };
     let before = gone(&cluster);
     cluster.launch_again(0, false);
-    wait::so("a node is marked down", || gone(&cluster) > before);
+    wait::until("a node is marked down", PATIENCE, || {
+        (gone(&cluster) > before).then_some(()).ok_or_else(|| "none is".into())
+    });
     (1..3).for_each(|index| cluster.launch_again(index, false));
     cluster.wait_ready(PATIENCE);
     assert_loaded(&cluster, 3, 1_000);
@@ -374,7 +376,7 @@ fn a_node_that_stops_while_the_leader_hangs_leaves_it_nothing_that_is_lost_with_
     let mut cluster = Cluster::start(3);
     load_keys(&cluster, 2_000);
     for _ in 0..2 {
-        let leader = cluster.leader().expect("a leader");
+        let leader = cluster.leader();
         let other = (leader + 1) % 3;
         cluster.pause(leader);
         assert!(cluster.terminate(other), "whoever hangs");

@@ -148,7 +148,7 @@ impl Fault {
     #[must_use]
     pub fn choose(self, cluster: &Cluster, seed: u64) -> Victims {
         let mut random = StdRng::seed_from_u64(seed);
-        let leader = cluster.leader().expect("a cluster that is ready has a leader");
+        let leader = cluster.leader();
         let mut others: Vec<usize> = cluster.running().into_iter().filter(|&node| node != leader).collect();
         let mut draw = || others.swap_remove(random.random_range(0..others.len()));
         let nodes = match self {

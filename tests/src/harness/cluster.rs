@@ -224,9 +224,21 @@ impl Cluster {
         self.network.as_ref().expect("started with start_networked")
     }
 
-    /// The node that leads Raft, as most nodes say that answer.
+    /// The node that leads Raft, as most nodes say that answer; an election is waited for.
     #[must_use]
-    pub fn leader(&self) -> Option<usize> {
+    pub fn leader(&self) -> usize {
+        wait::until("a node leads", PATIENCE, || self.named_leader().ok_or_else(|| "none is named".into()))
+    }
+
+    /// Three nodes, and two of them whose link may fail without Raft's notice: the third leads, also behind a stall.
+    #[must_use]
+    pub fn start_with_two_followers(flags: &[&str]) -> (Self, usize, usize) {
+        let cluster = Self::start_networked(3, &[&["--raft-election", "3s"], flags].concat());
+        let leader = cluster.leader();
+        (cluster, (leader + 1) % 3, (leader + 2) % 3)
+    }
+
+    fn named_leader(&self) -> Option<usize> {
         let told: Vec<Value> =
             self.running().into_iter().filter_map(|index| self.status(index).ok()).collect();
         let votes = |index: usize| {
