@@ -170,3 +170,18 @@ fn write(cluster: &Cluster, index: usize, value: &str) -> Result<(), String> {
         cluster.client(index).call(&format!("SET {{pause}}value {value}")).map_err(|e| e.to_string())?;
     if reply.is_ok() { Ok(()) } else { Err(format!("{reply:?}")) }
 }
+
+#[test]
+fn a_change_that_was_sent_to_a_paused_leader_goes_to_the_next_one() {
+    let _alone = alone();
+    wait::assert_quick("the change", |_| {
+        let cluster = Cluster::start_with(3, &["--partitions", "64"]);
+        wait::so("three voters", || cluster.status(0).is_ok_and(|status| status["voters"] == 3));
+        let leader = cluster.leader();
+        let mut operator = cluster.client((leader + 1) % 3);
+        cluster.pause(leader);
+        let paused = Instant::now();
+        assert_eq!(operator.call("KORUM REPLICATION 3").expect("an answer").error(), None);
+        (paused.elapsed(), Duration::from_millis(2500))
+    });
+}

@@ -33,6 +33,8 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 const REFUSED_MAX: u32 = 10;
 /// Longest time for a leader to answer that a node stops. It may hang, and another one be elected meanwhile.
 const LEAVE: Duration = Duration::from_millis(500);
+/// Longest time for the answer of a leader that was replaced: well within the silence that the new one allows.
+const LAST_ANSWER: Duration = Duration::from_millis(250);
 /// Longest time to tell one node something.
 const TELL: Duration = Duration::from_millis(250);
 /// Longest time to ask one node who leads.
@@ -72,7 +74,14 @@ pub(super) async fn ask_leader(
     let reply = if leader == shared.me() {
         control::answer(shared, leader, request).await
     } else {
-        match exchange(shared, leader, &address, request, limit).await {
+        let answer = tokio::select! {
+            biased;
+            answer = exchange(shared, leader, &address, request, limit) => answer,
+            Some(()) = replaced(shared, [Some(leader), known]) => {
+                return Err(NoAnswer::Unknown("the leader was replaced, and did not answer".into()));
+            }
+        };
+        match answer {
             Ok(reply) => reply,
             Err(error) => {
                 *lock(&shared.hint) = None;
@@ -91,6 +100,14 @@ pub(super) async fn ask_leader(
     };
     follow(shared, leader, hint);
     Ok(reply)
+}
+
+/// Returns a while after somebody else than these is known to lead; `None` if Raft has ended.
+async fn replaced(shared: &Shared, former: [Option<NodeId>; 2]) -> Option<()> {
+    let mut leader = shared.consensus.leader();
+    leader.wait_for(|leader| leader.is_some() && !former.contains(leader)).await.ok()?;
+    sleep(LAST_ANSWER).await;
+    Some(())
 }
 
 fn follow(shared: &Shared, asked: NodeId, hint: &LeaderHint) {
