@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use korum_protocol::id::{Epoch, NodeId};
+use korum_protocol::map::apply::REST_SINCE;
 use korum_protocol::map::{MapChange, Refusal};
 use korum_protocol::peer::message::{ControlReply, ControlRequest, LeaderHint, Purpose};
 use korum_protocol::peer::wire::{decode, encode};
@@ -19,6 +20,7 @@ use super::Standing;
 use super::control;
 use super::heartbeat::stand;
 use super::join::peer_port;
+use super::liveness::Why;
 use super::shared::{Hint, Shared};
 use crate::executor::lock;
 use crate::net::peer::{DialError, RpcError, dial};
@@ -190,6 +192,16 @@ pub(super) async fn find_leader(shared: &Shared) {
             }
             Err(_) => {}
         }
+    }
+}
+
+/// What says that this run stops.
+pub(super) fn farewell(shared: &Shared, why: Why) -> ControlRequest {
+    let (node, incarnation) = (shared.me(), shared.local.incarnation());
+    if why == Why::Rests && shared.view().is_some_and(|view| view.map.version() >= REST_SINCE) {
+        ControlRequest::Rest { node, incarnation }
+    } else {
+        ControlRequest::Leave { node, incarnation }
     }
 }
 

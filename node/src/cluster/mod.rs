@@ -35,7 +35,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use korum_protocol::id::{ClusterId, Epoch, Incarnation, NodeId};
-use korum_protocol::map::apply::REST_SINCE;
 use korum_protocol::map::{Addresses, LossPolicy, MapChange, View};
 use korum_protocol::peer::message::{ControlReply, ControlRequest};
 use tokio::sync::{oneshot, watch};
@@ -374,13 +373,7 @@ impl Cluster {
         let others = !self.is_alone();
         let shared = Arc::clone(&self.shared);
         let told = self.runtime.spawn(async move {
-            let (node, incarnation) = (shared.me(), shared.local.incarnation());
-            let is_known = shared.view().is_some_and(|view| view.map.version() >= REST_SINCE);
-            let request = if why == Why::Rests && is_known {
-                ControlRequest::Rest { node, incarnation }
-            } else {
-                ControlRequest::Leave { node, incarnation }
-            };
+            let request = ask::farewell(&shared, why);
             // Whoever leads next has to know it too, and the present leader may hang.
             let telling = tokio::spawn({
                 let (shared, request) = (Arc::clone(&shared), request.clone());
@@ -394,6 +387,13 @@ impl Cluster {
         });
         let _ = told.await;
         others
+    }
+
+    /// Tells all nodes once more that this one [leaves](Self::leave): who has started since would give its copies up.
+    pub async fn repeat_farewell(&self, why: Why) {
+        let shared = Arc::clone(&self.shared);
+        let telling = async move { ask::tell_all(&shared, &ask::farewell(&shared, why), None).await };
+        let _ = self.runtime.spawn(telling).await;
     }
 
     /// Answers the proposals that it has taken, and stops; the others find out by themselves. Waits until all is written.

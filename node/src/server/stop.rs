@@ -121,8 +121,11 @@ pub(super) async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
     let is_replaced = |view: &Option<Arc<View>>| {
         view.as_ref().is_some_and(|view| view.map.nodes.get(&id).is_none_or(|record| !record.is_up()))
     };
-    let replaced = timeout(REPLACED_WAIT, views.wait_for(is_replaced)).await;
-    matches!(&replaced, Ok(Ok(view)) if view.as_ref().is_some_and(|view| !view.holds(id)))
+    if let Ok(Ok(view)) = timeout(REPLACED_WAIT, views.wait_for(is_replaced)).await {
+        return view.as_ref().is_some_and(|view| !view.holds(id));
+    }
+    node.cluster().repeat_farewell(why).await;
+    false
 }
 
 /// Waits until all holders have what was executed here.
