@@ -67,6 +67,21 @@ fn a_copy_that_nobody_writes_outlasts_its_link() {
     cluster.wait_ready(PATIENCE);
 }
 
+#[test]
+fn a_read_waits_once_for_a_node_that_is_not_reached_though_another_one_answers() {
+    let _alone = alone();
+    wait::assert_quick("the read", |_| {
+        let (cluster, asked, unreached) = Cluster::start_with_two_followers(&["--request-timeout", "2s"]);
+        let read = format!("MGET {}", [0, 1, 2].map(|node| cluster.key_of("k", node)).join(" "));
+        let mut client = cluster.client(asked);
+        assert_eq!(client.call(&read).expect("MGET").error(), None);
+        cluster.network().set_between(&[asked], &[unreached], Way::Stalled);
+        let began = Instant::now();
+        assert!(client.call(&read).expect("MGET").error().is_some_and(|it| it.starts_with("CLUSTERDOWN")));
+        (began.elapsed(), Duration::from_secs(3))
+    });
+}
+
 fn write_while_cut_off(value_bytes: usize, consistency: &str) {
     let _alone = alone();
     let (cluster, primary, replica) = Cluster::start_with_two_followers(&[

@@ -154,15 +154,17 @@ impl Batch {
         let mut answers = match round.pending.wait_until(node.clock(), deadline + LOOK_AGAIN).await {
             Ok(answers) => answers,
             Err(error) => {
+                // The answers of other nodes put the deadline off, but not for who has let it pass.
+                let is_in_time = node.clock().now() < deadline;
                 for &at in &round.tasks {
-                    let is_repeatable = self.tasks[at].spec.flags.contains(Flags::READONLY);
-                    if error == ForwardError::NotSent || is_repeatable {
+                    let is_read = self.tasks[at].spec.flags.contains(Flags::READONLY);
+                    if error == ForwardError::NotSent || (is_read && is_in_time) {
                         self.tasks[at].state = TaskState::Pending;
                         if error == ForwardError::NotSent && node.forwards().has_older(brief::SINCE) {
                             self.tasks[at].spell_out(node);
                         }
                     } else {
-                        self.fail_task(at, Failure::Unknown);
+                        self.fail_task(at, if is_read { Failure::Down } else { Failure::Unknown });
                     }
                 }
                 self.give_up_overtaken(&round.tasks);
