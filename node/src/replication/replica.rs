@@ -182,6 +182,8 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
         Effect::Change { key, change: change @ (Change::List(_) | Change::Stream(_)) } => {
             keyspace.peek(key, 0).map_or(0, |entry| nanos_of(change, entry.value()))
         }
+        // One is meant to be short enough; a replay may join many.
+        Effect::ClearPart { .. } => LENGTHY.as_nanos() as usize / 2,
         Effect::Removed { .. } | Effect::Series { .. } => usize::MAX,
         _ => 0,
     };
