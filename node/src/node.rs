@@ -79,6 +79,8 @@ pub struct Node {
     pub clients: Arc<Registry>,
     /// How many commands wait here for something to come.
     pub parked: Arc<Gauge>,
+    /// What commands of its clients take that wait for very many slots.
+    pub wide_waits: Arc<Gauge>,
     /// How far the search for expired keys has come.
     pub expiry: Expiry,
     /// Under which names those of its own clients are known elsewhere.
@@ -165,6 +167,7 @@ impl Node {
             keepers: Mutex::default(),
             clients: Arc::default(),
             parked: Arc::default(),
+            wide_waits: Arc::default(),
             expiry: Expiry::default(),
             booths: Booths::default(),
             lookouts: Lookouts::default(),

@@ -1,8 +1,8 @@
 //! Memory follows what is under way, and not the number of connections.
 
-use korum_tests::harness::alone;
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::request;
+use korum_tests::harness::{alone, wait};
 
 /// Below the usual limit of open files.
 const CLIENTS: usize = 800;
@@ -42,4 +42,21 @@ fn those_that_rest_stall_listen_or_wait_for_an_item_hold_no_buffers() {
 fn those_that_all_wait_for_another_node_are_each_answered_their_own() {
     // What they take depends on how long the other node is without a processor; `scripts/bench limit` measures it.
     kib_of_each(2, CLIENTS, "");
+}
+
+#[test]
+fn those_that_wait_for_very_many_slots_are_refused_before_they_take_more_than_clients_may() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory-clients", "16mb"]);
+    let before = cluster.figure("used_memory_rss_peak");
+    let pop = format!("BLPOP{}", (0..1000).map(|key| format!(" {key}")).collect::<String>());
+    let mut clients: Vec<_> = (0..60).map(|_| cluster.client(0)).collect();
+    clients.iter_mut().for_each(|client| client.send(&request(&format!("{pop} 2"))).expect("it is sent"));
+    let replies = clients.iter_mut().map(|client| client.reply().expect("nobody is closed"));
+    let refused = replies.filter(|reply| reply.error().is_some_and(|why| why.starts_with("OOM"))).count();
+    let more_mib = (cluster.figure("used_memory_rss_peak") - before) >> 20;
+    assert!((1..60).contains(&refused) && more_mib < 48, "{refused} were refused, {more_mib} MiB were taken");
+    wait::so("the room is back", || {
+        clients[0].call(&format!("{pop} 0.01")).expect("BLPOP").error().is_none()
+    });
 }

@@ -38,7 +38,7 @@ use crate::store::served::Token;
 use crate::store::waiting::Ticket;
 use anchor::anchor;
 use park::{Answered, Outcome, Parked, Parking};
-use several::{Several, TOO_MANY_SLOTS};
+use several::Several;
 
 mod anchor;
 mod once;
@@ -208,8 +208,10 @@ pub async fn run(
     if let Some(refusal) = several.as_ref().and_then(|_| several::refusal(node, spec, args, caller)) {
         return out.append(&refusal);
     }
-    if several.as_ref().is_some_and(Several::is_too_wide) && may_wait(spec, args) {
-        return out.append(&error(caller, TOO_MANY_SLOTS));
+    let admit = |several: &Several| several.admit(&node.wide_waits, node.live.maxmemory_clients() as usize);
+    let admitted = several.as_ref().filter(|_| may_wait(spec, args)).map(admit);
+    if let Some(Err(why)) = admitted {
+        return out.append(&error(caller, why));
     }
     let wait = timeout(spec.id, args, node.clock().wall_ms());
     let slots = key_positions(spec, args).map(|keys| keys.map(|at| slot_of(&args[at])).collect::<Vec<_>>());

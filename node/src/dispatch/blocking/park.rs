@@ -92,10 +92,15 @@ pub(super) struct Share {
 impl Gauge {
     /// For one more command, of so many bytes; `None` if too many wait.
     pub(super) fn take(self: &Arc<Self>, bytes: usize) -> Option<Share> {
+        self.take_within(bytes, PARKED_BYTES_MAX)
+    }
+
+    /// The same, where all together may have at `most` so many bytes.
+    pub(super) fn take_within(self: &Arc<Self>, bytes: usize, most: usize) -> Option<Share> {
         self.commands.fetch_add(1, Relaxed);
         self.bytes.fetch_add(bytes, Relaxed);
         let share = Share { gauge: Arc::clone(self), bytes };
-        let fits = self.commands.load(Relaxed) <= PARKED_MAX && self.bytes.load(Relaxed) <= PARKED_BYTES_MAX;
+        let fits = self.commands.load(Relaxed) <= PARKED_MAX && self.bytes.load(Relaxed) <= most;
         fits.then_some(share)
     }
 

@@ -33,7 +33,7 @@ use super::super::room::longest_answer;
 use super::super::route::{Port, Route, route};
 use super::anchor::anchor;
 use super::once::Asked;
-use super::park::{Parked, is_nothing};
+use super::park::{Gauge, Parked, Share, is_nothing};
 use super::{Attempt, Blocking, FULL, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle};
 use crate::command::LENGTHY_BYTES;
 use crate::command::args::is;
@@ -49,7 +49,11 @@ use crate::store::served::Token;
 /// Slots that one command may wait for: in each it takes a place of its own among those who wait, and a node has
 /// 65,536 of them.
 pub(super) const SLOTS_MAX: usize = 1024;
-pub(super) const TOO_MANY_SLOTS: &str = "ERR a command cannot wait for keys of more than 1024 slots; name fewer keys, or give them a hash tag {...} in common, which puts them into one slot";
+const TOO_MANY_SLOTS: &str = "ERR a command cannot wait for keys of more than 1024 slots; name fewer keys, or give them a hash tag {...} in common, which puts them into one slot";
+/// From so many slots on a command asks for its memory first: tens of them would take more than all clients may
+/// before `net::hoard` looks at them.
+const WIDE_SLOTS: usize = 256;
+const NO_ROOM: &str = "OOM commands that wait for keys of many slots would take more than 'maxmemory-clients'; raise it, or give the keys a hash tag {...} in common";
 /// The most words before keys and ids or behind them, and their bytes, with which a command is taken apart: each slot gets a copy of them.
 const OPTIONS_MAX: usize = 16;
 const OPTION_BYTES_MAX: usize = 256;
@@ -81,9 +85,13 @@ struct Part {
 }
 
 impl Several {
-    /// It has more slots than one command may wait for.
-    pub(super) fn is_too_wide(&self) -> bool {
-        self.parts.len() > SLOTS_MAX
+    /// Leave to wait where clients may hold `limit` bytes (0: any), for as long as the share lasts; or the error.
+    pub(super) fn admit(&self, wide: &Arc<Gauge>, limit: usize) -> Result<Option<Share>, &'static str> {
+        match (self.parts.len(), limit) {
+            (slots, _) if slots > SLOTS_MAX => Err(TOO_MANY_SLOTS),
+            (..WIDE_SLOTS, _) | (_, 0) => Ok(None),
+            _ => wide.take_within(self.memory(), self.memory().max(limit / 8 * 7)).map(Some).ok_or(NO_ROOM),
+        }
     }
 
     /// What it takes to wait for all its slots, about, bytes.

@@ -113,8 +113,14 @@ fn one_command_waits_for_so_many_slots_and_no_more() {
         .filter(|key| slots.insert(slot_of(key.as_bytes())))
         .take(SLOTS_MAX + 1)
         .collect();
-    assert!(!several(&format!("BLPOP {} again{{{}}} 0", keys[1..].join(" "), keys[1])).is_too_wide());
-    assert!(several(&format!("BLPOP {} 0", keys.join(" "))).is_too_wide());
+    let wide = Arc::default();
+    let admit = |keys: &[String], limit| {
+        several(&format!("BLPOP {} again{{{}}} 0", keys.join(" "), keys[0])).admit(&wide, limit)
+    };
+    assert_eq!(admit(&keys, 0).err(), Some(TOO_MANY_SLOTS));
+    let _first = admit(&keys[1..], 1).expect("one may always wait");
+    assert_eq!(admit(&keys[..WIDE_SLOTS], 1).err(), Some(NO_ROOM));
+    assert!(admit(&keys[1..WIDE_SLOTS], 1).is_ok() && admit(&keys[1..], 0).is_ok());
 }
 
 #[test]
