@@ -194,7 +194,10 @@ impl Tls {
     /// Reads what may replace that which is in use.
     fn next(&self, wanted: Wanted) -> Result<Arc<Present>, TlsError> {
         let next = Present::read(wanted, &self.clock)?;
-        next.check_as_node(&self.clock, Duration::ZERO)?;
+        // What has expired while in use gets no worse by other settings.
+        if !next.is_same_node(&self.present.load()) {
+            next.check_as_node(&self.clock, Duration::ZERO)?;
+        }
         Ok(Arc::new(next))
     }
 
@@ -298,6 +301,14 @@ impl Present {
             return Err(TlsError::NoAuthorities);
         }
         Self::of(wanted, Keys { stamps, own, roots }, clock)
+    }
+
+    /// Is all alike that decides whether other nodes take this one?
+    fn is_same_node(&self, other: &Self) -> bool {
+        let [ours, theirs] = [self, other].map(|Self { wanted, keys, .. }| {
+            (wanted.is_for_nodes, &keys.own.cert, keys.roots.as_ref().map(|store| &store.roots))
+        });
+        ours == theirs
     }
 
     /// Would a node with the same authorities take this one's certificate, so far `ahead` of now?

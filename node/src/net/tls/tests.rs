@@ -108,7 +108,9 @@ fn a_certificate_that_other_nodes_would_refuse_replaces_none() {
     let theirs = Authority::new().settings(elsewhere.path(), "node", &[]);
     let foreign = TlsSettings { ca_cert_file: ours.ca_cert_file.clone(), ..theirs };
     node.check(&foreign).expect("clients may trust another authority than they are trusted by");
-    assert!(matches!(node.set(&TlsSettings { cluster: true, ..foreign }), Err(TlsError::NoNode(..))));
+    let foreign = TlsSettings { cluster: true, ..foreign };
+    assert!(matches!(node.set(&foreign), Err(TlsError::NoNode(..))));
+    Tls::open(&foreign, &Clock::system()).unwrap().set(&foreign).expect("it replaces only itself");
     node.set(&TlsSettings { cluster: true, ..ours }).unwrap();
     let ages = Duration::from_secs(5000 * 365 * 24 * 3600);
     assert!(node.present.load().check_as_node(&Clock::system(), ages).is_err());
