@@ -6,16 +6,20 @@
 
 use std::io::{self, ErrorKind, IoSlice, Write};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::rustls::ConnectionCommon;
 
 use crate::env::transport::{TcpStream, offer_slices};
 
-/// Read ahead of rustls, bytes: each client that stands in line with a long request may hold so many.
+/// Read ahead of rustls, bytes.
 const AHEAD_BYTES: usize = 32 << 10;
+/// Clients that may have read ahead at once: hundreds may stand in line with long requests, and keep it meanwhile.
+pub(super) const AHEAD_CLIENTS: usize = 32;
 
 /// A session and its carrier, whichever side began.
 pub type TlsStream = tokio_rustls::TlsStream<Carrier>;
@@ -25,8 +29,10 @@ pub type TlsStream = tokio_rustls::TlsStream<Carrier>;
 pub struct Carrier {
     /// It is missing only if it could not be moved, and then its connection is given up.
     socket: Option<TcpStream>,
-    /// Takes no memory while it is empty.
-    ahead: BytesMut,
+    /// Never empty.
+    ahead: Option<(BytesMut, OwnedSemaphorePermit)>,
+    /// To read ahead.
+    permits: Arc<Semaphore>,
     /// The last read brought all that rustls had asked for.
     has_much: bool,
 }
@@ -34,7 +40,12 @@ pub struct Carrier {
 impl Carrier {
     /// For a socket on which nothing was said yet.
     pub(super) fn new(socket: TcpStream) -> Self {
-        Self { socket: Some(socket), ahead: BytesMut::new(), has_much: false }
+        Self { socket: Some(socket), ahead: None, permits: Arc::new(Semaphore::new(1)), has_much: false }
+    }
+
+    /// From now on it reads ahead only with one of these, which others want too.
+    pub(super) fn share(&mut self, permits: &Arc<Semaphore>) {
+        self.permits = Arc::clone(permits);
     }
 
     pub(in crate::net) fn socket(&self) -> Option<&TcpStream> {
@@ -96,21 +107,22 @@ impl AsyncRead for Carrier {
         context: &mut Context<'_>,
         room: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.ahead.is_empty() {
-            if !self.has_much {
-                ready!(self.open()?.poll_read(context, room))?;
-                self.has_much = room.remaining() == 0;
-                return Poll::Ready(Ok(()));
-            }
+        if self.ahead.is_none()
+            && self.has_much
+            && let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned()
+        {
             let mut ahead = BytesMut::with_capacity(AHEAD_BYTES);
             let count = ready!(pin!(self.open()?.read_buf(&mut ahead)).poll(context))?;
-            (self.ahead, self.has_much) = (ahead, count >= room.remaining());
+            (self.ahead, self.has_much) = (Some((ahead, permit)), count >= room.remaining());
         }
-        let count = self.ahead.len().min(room.remaining());
-        room.put_slice(&self.ahead[..count]);
-        self.ahead.advance(count);
-        if self.ahead.is_empty() {
-            self.ahead = BytesMut::new();
+        if let Some((ahead, _)) = &mut self.ahead {
+            let count = ahead.len().min(room.remaining());
+            room.put_slice(&ahead[..count]);
+            ahead.advance(count);
+            self.ahead.take_if(|(ahead, _)| ahead.is_empty());
+        } else {
+            ready!(self.open()?.poll_read(context, room))?;
+            self.has_much = room.remaining() == 0;
         }
         Poll::Ready(Ok(()))
     }

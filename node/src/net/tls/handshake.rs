@@ -93,7 +93,8 @@ impl Tls {
             accepted = timeout(WAIT, accept(&present.clients, stream, &words)) => accepted,
             () = client.killed() => return Err(Refused::Late),
         };
-        let stream = accepted.unwrap_or(Err(Refused::Late))?;
+        let mut stream = accepted.unwrap_or(Err(Refused::Late))?;
+        stream.get_mut().0.share(&self.reads_ahead);
         let user = match (present.wanted.user, stream.get_ref().1.peer_certificates()) {
             (CertificateUser::CommonName, Some([own, ..])) => common_name(own),
             _ => None,

@@ -23,6 +23,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use tokio::sync::Semaphore;
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -93,6 +94,8 @@ pub struct Tls {
     /// Held while `present` is made anew.
     goal: Mutex<Goal>,
     crowd: Crowd,
+    /// Which clients share.
+    reads_ahead: Arc<Semaphore>,
     /// When the log was last told of a refusal.
     told: AtomicU64,
 }
@@ -148,6 +151,7 @@ impl Tls {
             present: ArcSwap::from_pointee(Present::read(Wanted::of(settings), clock)?),
             goal: Mutex::new(Goal { wanted: Wanted::of(settings), told: None }),
             crowd: Crowd::default(),
+            reads_ahead: Arc::new(Semaphore::new(carrier::AHEAD_CLIENTS)),
             told: AtomicU64::new(0),
         }))
     }
