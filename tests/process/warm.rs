@@ -138,6 +138,20 @@ fn where_losses_are_refused_a_node_that_was_marked_down_wakes_with_its_only_copi
 }
 
 #[test]
+fn a_flush_at_each_primary_is_refused_while_keys_rest_with_a_stopped_node() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(2, ONE_COPY_KEPT);
+    assert!(cluster.terminate(1));
+    wait::so("it is refused", || {
+        let reply = cluster.cluster_port(0).call("FLUSHALL").expect("FLUSHALL");
+        reply.error().is_some_and(|why| why.starts_with("CLUSTERDOWN"))
+    });
+    cluster.launch_again(1, false);
+    cluster.wait_ready(PATIENCE);
+    assert!(cluster.cluster_port(0).call("FLUSHALL").expect("FLUSHALL").is_ok());
+}
+
+#[test]
 fn a_damaged_file_is_told_of_and_left_alone() {
     let _alone = alone();
     let mut cluster = Cluster::start(2);

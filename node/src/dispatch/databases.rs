@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec};
-use korum_protocol::map::{MapChange, PartitionId, Refusal};
+use korum_protocol::map::{MapChange, PartitionId, Refusal, Row};
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
 use korum_raft::ProposeError;
@@ -34,6 +34,7 @@ use crate::executor::Effort;
 use crate::node::Node;
 use crate::store::{Databases, Partition};
 
+const RESTING: &str = "CLUSTERDOWN a node that is stopped or silent has keys that no other has; start it or KORUM FORGET it, and ask again";
 /// How long a swap may take.
 const SWAP_WAIT: Duration = Duration::from_secs(5);
 /// Longest pause before partitions are asked again.
@@ -109,6 +110,12 @@ pub(super) async fn flush(
 ) {
     if !everywhere::is_flush(args) {
         return ReplyWriter::new(out, caller.version).error(SYNTAX_ERROR);
+    }
+    // A client that asks each primary would take all for gone, and the keys of a resting node come back with it.
+    let is_resting = |row: &Row| row.primary.is_none() && !row.holders.is_empty();
+    if caller.port != Port::Client && node.view().table.rows.iter().any(is_resting) {
+        let error = if except.is_some() { assemble::UNKNOWN } else { RESTING };
+        return ReplyWriter::new(out, caller.version).error(error);
     }
     let all = everywhere::partitions(node, &node.view(), caller).into_iter().filter(|&id| Some(id) != except);
     let mut pieces: VecDeque<(PartitionId, u64)> = all.map(|id| (id, 0)).collect();
