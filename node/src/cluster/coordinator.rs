@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::apply::SETTING_VERSION;
-use korum_protocol::map::{LossPolicy, MapChange, View};
+use korum_protocol::map::{MapChange, View};
 use tokio::time::{sleep, timeout};
 
 use super::lease::Timing;
@@ -130,9 +130,7 @@ fn lead(shared: &Arc<Shared>) {
                 }
             }
             Decision::GiveUp { node, incarnation }
-                if view.map.loss_policy == LossPolicy::Empty
-                    && view.holds(node)
-                    && leading.proposing.insert((node, incarnation)) =>
+                if view.holds(node) && leading.proposing.insert((node, incarnation)) =>
             {
                 tracing::warn!(?node, "a stopped node did not come back: what only it had is lost");
                 (node, incarnation, MapChange::MarkDown { node, incarnation })

@@ -101,6 +101,8 @@ pub struct Watch {
     links: BTreeMap<(NodeId, Incarnation), u32>,
     observing_since: Tick,
     looked: Tick,
+    /// When losses were last refused: who accepts those that there are has not given up on resting nodes.
+    refused: Tick,
 }
 
 /// The last run of a node that ever dialed this process.
@@ -277,6 +279,9 @@ impl Watch {
             self.seen.values_mut().for_each(|seen| seen.down_since = None);
         }
         self.looked = now;
+        if map.loss_policy == LossPolicy::Refuse {
+            self.refused = now;
+        }
         self.seen.retain(|node, _| map.nodes.contains_key(node));
         self.met.retain(|node, _| map.nodes.contains_key(node));
         // A leader that is alone would write it into its log, to be agreed when others are back, and then it may be wrong.
@@ -304,7 +309,8 @@ impl Watch {
                         if away >= timing.rereplicate_after && !excluded {
                             Some(Decision::Exclude { node, incarnation })
                         } else {
-                            (away >= REST_PATIENCE).then_some(Decision::GiveUp { node, incarnation })
+                            (away.min(now.since(self.refused)) >= REST_PATIENCE)
+                                .then_some(Decision::GiveUp { node, incarnation })
                         }
                     }
                 }

@@ -271,6 +271,17 @@ fn a_node_down_for_long_is_excluded_once() {
 }
 
 #[test]
+fn patience_with_a_resting_node_begins_when_losses_are_no_longer_refused() {
+    let mut world = World::new();
+    record_of(&mut world.map, 2).liveness = Liveness::Down { excluded: true };
+    world.map.loss_policy = LossPolicy::Refuse;
+    assert_eq!(world.run(700_000, |_| ()), None);
+    world.map.loss_policy = LossPolicy::Empty;
+    let given_up = Decision::GiveUp { node: TWO, incarnation: RUN };
+    assert_eq!(world.run(700_000, |_| ()), Some((REST_PATIENCE, given_up)));
+}
+
+#[test]
 fn evidence_is_kept_for_a_while_and_told_once() {
     let (mut log, now) = (EvidenceLog::default(), Tick(50_000_000_000));
     assert!(log.add(TWO, RUN, now));
