@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 
 use super::partitions::{Held, Store};
 use super::position::HashPosition;
+use super::segment::Segment;
 
 /// Commands of a row: as many accesses as a core has under way at a time, and few enough that nobody waits long for one
 /// of their locks (a few microseconds).
@@ -71,7 +72,8 @@ impl Store {
 }
 
 impl<'a> Row<'a> {
-    /// Asks for the segments of all, then for their indexes, then for their entries, then for what a new key goes on to.
+    /// Asks for the segments of all, then for their indexes, then for their entries, then for what a new key goes on to,
+    /// and for long values.
     fn fetch(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) {
         let mut segments = [None; AT_ONCE];
         for (at, ((_, position), found)) in wanted.iter().zip(&mut segments).enumerate() {
@@ -99,6 +101,11 @@ impl<'a> Row<'a> {
         for at in new {
             self.get(at).inspect(|partition| partition.keyspace.ghost.fetch(wanted[at].1));
         }
+        // The first entry, which is read next anyway, speaks for the others: rows of short values pay for one look.
+        let mut found = segments.iter().flatten().filter_map(|(segment, hash)| segment.is_long(*hash));
+        if wanted.len() > 1 && found.next() == Some(true) {
+            fetch_values(&segments);
+        }
     }
 
     #[inline]
@@ -122,6 +129,16 @@ impl<'a> Row<'a> {
         }
         self.0[..at].iter().position(|(other, held)| other == id && held.is_some())
     }
+}
+
+/// Asks for the rest of the entries with these hashes, or for where their values are listed and then for those.
+#[inline(never)]
+fn fetch_values(segments: &[Option<(&Segment, u64)>]) {
+    let mut listed = SmallVec::<[_; AT_ONCE]>::new();
+    for (segment, hash) in segments.iter().flatten() {
+        listed.extend(segment.fetch_rest(*hash));
+    }
+    listed.iter().for_each(|(wide, number)| wide.fetch_value(*number));
 }
 
 #[cfg(test)]

@@ -178,6 +178,26 @@ impl Segment {
         likeliest.inspect(|reference| near::fetch(self.arena.at(reference.offset()), FETCHED_BYTES)).is_some()
     }
 
+    /// Does that entry, if there is one, have much more than was asked for?
+    #[inline]
+    pub(super) fn is_long(&self, hash: u64) -> Option<bool> {
+        let entry = self.at(self.index.likeliest(hash)?.offset());
+        Some(entry.packed_len() > FETCHED_BYTES + near::LINE_BYTES || entry.wide_number().is_some())
+    }
+
+    /// Asks for all of it; if its value is kept elsewhere, for where that is listed, which is returned.
+    #[inline]
+    pub(super) fn fetch_rest(&self, hash: u64) -> Option<(&WideValues, u32)> {
+        let offset = self.index.likeliest(hash)?.offset();
+        let entry = self.at(offset);
+        let Some(number) = entry.wide_number() else {
+            near::fetch(self.arena.at(offset), entry.packed_len());
+            return None;
+        };
+        self.wide.fetch_room(number);
+        Some((&self.wide, number))
+    }
+
     /// Asks for the place of a new entry.
     pub(super) fn fetch_end(&self) {
         near::fetch(self.arena.end(), FETCHED_BYTES);

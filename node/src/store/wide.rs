@@ -107,8 +107,28 @@ impl WideValues {
     /// Asks for where the next value will be kept, if one has left a place.
     #[inline]
     pub(super) fn fetch_free(&self) {
-        if let Some(room) = self.rooms.get(self.free as usize) {
+        self.fetch_room(self.free);
+    }
+
+    /// Asks for where the value with this number is kept.
+    #[inline]
+    pub(super) fn fetch_room(&self, index: u32) {
+        if let Some(room) = self.rooms.get(index as usize) {
             near::fetch(room, size_of::<Room>());
+        }
+    }
+
+    /// Asks for how that value begins. A processor finds the rest of a string by itself.
+    #[inline]
+    pub(super) fn fetch_value(&self, index: u32) {
+        let Some(Wide::Value(value)) = self.get(index) else { return };
+        match value {
+            Value::String(StringValue::Bytes(bytes)) => near::fetch(bytes.as_ptr(), near::LINE_BYTES),
+            Value::Hash(hash) => near::fetch_line(&**hash),
+            Value::List(list) => near::fetch_line(&**list),
+            Value::Set(set) => near::fetch_line(&**set),
+            Value::SortedSet(set) => near::fetch_line(&**set),
+            Value::String(_) | Value::Stream(_) => {}
         }
     }
 
