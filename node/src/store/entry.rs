@@ -16,7 +16,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-pub(super) use self::draft::{Draft, likely_len};
+pub(super) use self::draft::{Draft, PACKED_BYTES_MAX, likely_len};
 use super::collection::Collection;
 use super::equal::are_equal;
 use super::evict::Heat;

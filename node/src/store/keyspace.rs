@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::collection::Change;
 use super::counts::{Count, Counts};
 use super::database::{self, Databases};
-use super::entry::{Draft, EntryRef, Taken};
+use super::entry::{Draft, EntryRef, PACKED_BYTES_MAX, Taken};
 use super::evict::Ghost;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
 use super::hash::HashChange;
@@ -304,6 +304,12 @@ impl Keyspace {
         deadline_ms: Option<u64>,
         garbage: &mut Garbage,
     ) {
+        if let ValueRef::String(StringRef::Bytes(bytes)) = value
+            && (PACKED_BYTES_MAX..LARGE_VALUE_BYTES).contains(&bytes.len())
+            && let Some(value) = self.table.refill(place, bytes)
+        {
+            return self.put_value(place, value, deadline_ms, garbage);
+        }
         self.write(place, Draft::of(place.key, value, deadline_ms, self.second), garbage);
     }
 

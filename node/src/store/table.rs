@@ -236,6 +236,15 @@ impl Table {
         old
     }
 
+    /// `bytes` as a value, in the memory of the string that they are to replace; that has to follow if there is one.
+    #[inline(never)]
+    pub(super) fn refill(&mut self, place: Place<'_>, bytes: &[u8]) -> Option<Value> {
+        let slot = self.find(place.position, place.key)?;
+        let number = self.get(slot).wide_number()?;
+        let refill = |old: &mut Value| if let Value::String(old) = old { old.refill(bytes) } else { None };
+        self.on(slot.segment, |segment| segment.change(number, refill)).map(Value::String)
+    }
+
     /// Sets or takes away a deadline.
     pub(super) fn set_deadline(&mut self, position: HashPosition, mut slot: Slot, deadline_ms: Option<u64>) {
         if !self.segments[slot.segment].set_deadline(slot.bucket, deadline_ms) {

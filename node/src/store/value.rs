@@ -44,7 +44,7 @@ pub enum Value {
 pub enum StringValue {
     /// The only spelling of an integer is kept as the integer.
     Integer(i64),
-    /// Any other string, as it was set. A reader may hold on to it without copying; it is never changed.
+    /// Any other string, as it was set. A reader may hold on to it without copying; it is not changed then.
     Bytes(Bytes),
     /// A string that was changed in place and may grow again; Redis calls it `raw` at any length.
     Raw(Vec<u8>),
@@ -133,6 +133,18 @@ impl StringValue {
         match self {
             Self::Raw(bytes) => bytes,
             _ => unreachable!("it was made raw above"),
+        }
+    }
+
+    /// Takes its memory away and puts `bytes` there, if it is as long and no reader holds on to it.
+    pub(super) fn refill(&mut self, bytes: &[u8]) -> Option<Self> {
+        match self {
+            Self::Bytes(old) if old.len() == bytes.len() && old.is_unique() => {
+                let mut room = Vec::from(std::mem::take(old));
+                room.copy_from_slice(bytes);
+                Some(Self::Bytes(room.into()))
+            }
+            _ => None,
         }
     }
 

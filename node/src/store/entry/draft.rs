@@ -16,7 +16,7 @@ use crate::store::workbench;
 
 /// Longest entry with its value, bytes: above this the share of the header that a wide one costs is small,
 /// and copying a whole entry to change it is not.
-const PACKED_BYTES_MAX: usize = 512;
+pub(in crate::store) const PACKED_BYTES_MAX: usize = 512;
 /// Longest key in a packed entry, bytes.
 const KEY_BYTES_MAX: usize = 384;
 

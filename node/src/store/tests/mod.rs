@@ -444,3 +444,24 @@ fn an_overwrite_past_the_longest_string_is_ignored() {
     }
     assert!(keyspace.is_empty());
 }
+
+#[test]
+fn a_long_string_takes_the_memory_of_one_as_long_unless_a_reader_holds_that() {
+    let mut keyspace = Keyspace::new(SEED);
+    let place = keyspace.place(b"k");
+    let mut put = |byte, deadline_ms| {
+        keyspace.put(place, ValueRef::string(&[byte; 1000]), deadline_ms, &mut Garbage::default());
+        let entry = keyspace.peek(b"k", 0).unwrap();
+        assert_eq!((entry.value(), entry.deadline_ms()), (ValueRef::string(&[byte; 1000]), deadline_ms));
+        let shared = keyspace.change(place, |value| match value {
+            Value::String(string) => string.share(),
+            _ => None,
+        });
+        shared.flatten().unwrap()
+    };
+    let first = put(b'a', None).as_ptr();
+    let held = put(b'b', Some(9));
+    assert_eq!(held.as_ptr(), first);
+    put(b'c', None);
+    assert_eq!(held[..], [b'b'; 1000]);
+}
