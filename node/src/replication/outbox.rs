@@ -16,9 +16,9 @@ use super::link::{Lane, Place};
 use super::message::Message;
 use super::replay::{Replay, Salvage};
 
-/// Bytes of messages after which a new frame begins, bytes: a frame is acknowledged as a whole, so small
-/// beside what an answer can wait for.
-pub(super) const FRAME_BYTES: usize = 1 << 20;
+/// Bytes of messages after which a new frame begins, bytes: a frame is acknowledged as a whole, and kept
+/// for a replay as a whole, with room for up to twice as many.
+pub(super) const FRAME_BYTES: usize = IN_FLIGHT_BYTES_MAX / 4;
 /// The same, for small messages of the large lane.
 const SHARED_FRAME_BYTES: usize = 16 << 10;
 
