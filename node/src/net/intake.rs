@@ -46,6 +46,11 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// A request waits so much longer for each MiB of it: about as long as short entries take to make that room for one before it.
 const PATIENCE_MIB: Duration = Duration::from_millis(100);
 
+/// While so many wait, no more of a new request is read than tells its length: they hold that until their turn.
+const LONG_LINE: usize = 32;
+/// Enough for a command, a long key and the length of its value.
+const HEAD_BYTES: usize = 2 << 10;
+
 /// The line of a node.
 #[derive(Debug)]
 pub struct Intake {
@@ -54,6 +59,8 @@ pub struct Intake {
     shares: Arc<Semaphore>,
     /// For requests that are far longer than was guessed.
     extensions: Arc<Semaphore>,
+    /// Each that waits for its first turn holds it.
+    waiting: Arc<()>,
     tally: Arc<Tally>,
 }
 
@@ -91,6 +98,7 @@ impl Default for Intake {
             door: Semaphore::new(1),
             shares: line(SHARES),
             extensions: line(TURNS_MIN),
+            waiting: Arc::default(),
             tally: Arc::default(),
         }
     }
@@ -99,7 +107,14 @@ impl Default for Intake {
 impl Intake {
     /// Waits until a request of so many bytes may be read, under a memory limit of so many. Safe to drop.
     pub(super) async fn turn(&self, bytes: usize, limit: u64) -> Turn {
+        let _waits = Arc::clone(&self.waiting);
         self.turn_behind(self.door.acquire(), bytes, limit).await
+    }
+
+    /// The most bytes that are read at first of what may be a long request.
+    #[inline]
+    pub(super) fn first_bytes(&self) -> usize {
+        if Arc::strong_count(&self.waiting) > LONG_LINE { HEAD_BYTES } else { usize::MAX }
     }
 
     /// The same; what `entrance` gives is held until the turn begins.

@@ -60,3 +60,22 @@ fn those_that_wait_for_very_many_slots_are_refused_before_they_take_more_than_cl
         clients[0].call(&format!("{pop} 0.01")).expect("BLPOP").error().is_none()
     });
 }
+
+#[test]
+fn those_that_stand_in_a_long_line_hold_only_the_heads_of_their_requests() {
+    const WRITERS: usize = 300;
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory", "256mb", "--threads", "1"]);
+    // Each is read alone, and keeps the line waiting for the rest.
+    let begun = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000000\r\n{}", "v".repeat(40_000));
+    let (mut other, value) = (cluster.client(0), "w".repeat(10_000));
+    // On a slow machine the line may be given up before it is looked at.
+    wait::so("many hold 2 KiB", || {
+        let mut writers: Vec<_> = (0..WRITERS).map(|_| cluster.client(0)).collect();
+        writers.iter_mut().for_each(|writer| writer.send(begun.as_bytes()).expect("it is sent"));
+        assert_eq!(other.call(&format!("ECHO {value}")).expect("ECHO").text(), value);
+        let list = other.call("CLIENT LIST").expect("a list").text();
+        let held = list.split(' ').filter_map(|field| field.strip_prefix("qbuf=")?.parse().ok());
+        held.filter(|bytes| (2000..3000).contains(bytes)).count() > WRITERS / 3
+    });
+}

@@ -6,8 +6,12 @@
 //! Not here: the rules of the line (`intake`) and of that room (`inflow`), all other reading (`talk`).
 
 use std::io;
+use std::pin::pin;
+use std::task::{Context, Poll};
 
 use korum_protocol::command::{CommandId, CommandSpec};
+use korum_protocol::resp::request::Parsed;
+use tokio::io::AsyncReadExt;
 
 use super::Connection;
 use super::talk::{Heard, rest_until};
@@ -33,6 +37,20 @@ impl Connection {
             && self.node.live.maxmemory() > 0
             && self.session.authenticated
             && self.skipped.is_none()
+    }
+
+    /// Only a head was read, since the line is long. Unless it is that of a long request, reads what else has come: a
+    /// pipeline stays one batch. How many bytes; the next read finds a connection that has ended.
+    #[cold]
+    pub(super) fn read_behind_head(&mut self, context: &mut Context<'_>) -> usize {
+        let is_long =
+            matches!(self.parser.parse(&self.input), Ok(Parsed::Incomplete)) && self.is_in_long_request();
+        self.parser.restart();
+        if is_long {
+            return 0;
+        }
+        let read = pin!(self.socket.read_buf(&mut *self.input)).poll(context);
+        if let Poll::Ready(Ok(count)) = read { count } else { 0 }
     }
 
     /// What a transaction has queued, if it is a large write under a memory limit; else 0.

@@ -148,9 +148,11 @@ impl Connection {
         if !self.input.rewind() {
             self.input.grow(READ_BYTES);
         }
-        let read = pin!(self.socket.read_buf(&mut *self.input)).poll(context);
+        let most = if self.input.is_empty() { self.node.clients.intake.first_bytes() } else { usize::MAX };
+        let read = pin!(self.socket.read_buf(&mut (&mut *self.input).limit(most))).poll(context);
         if let Poll::Ready(Ok(count @ 1..)) = read {
-            return Poll::Ready(Heard::Bytes(count));
+            let rest = if count == most { self.read_behind_head(context) } else { 0 };
+            return Poll::Ready(Heard::Bytes(count + rest));
         }
         self.return_kit();
         read.map(|_| Heard::Closed)
