@@ -97,6 +97,8 @@ pub struct Connection {
     has_waited: bool,
     /// None has since it was at rest.
     has_rested: bool,
+    /// The request under way stands in line as a long one does.
+    is_held_back: bool,
 }
 
 /// What a connection has to do next.
@@ -178,6 +180,7 @@ impl Connection {
             jam: Jam::default(),
             has_waited: false,
             has_rested: false,
+            is_held_back: false,
             batch: Box::new(Batch::new(random())),
             node,
             socket,
@@ -358,12 +361,16 @@ impl Connection {
         self.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
         if self.has_waited {
             let waiting = self.node.portions.wait();
+            let for_memory = self
+                .node
+                .puts_writes_off()
+                .then(|| self.node.clients.intake.note_wait(input.len() / self.batch.len().max(1), done_at));
             let ticket = std::mem::take(&mut self.has_rested)
                 .then(|| self.node.rounds.join(self.batch.len(), input.len()));
             // Boxed, or the task of each connection would take 3 KB more.
             deadline =
                 Box::pin(self.batch.finish_part(&self.node, input, deadline, self.node.portion())).await;
-            drop(waiting);
+            drop((waiting, for_memory));
             ticket.iter().for_each(|ticket| self.node.rounds.leave(ticket));
             if self.batch.is_unfinished() {
                 // What does not fit a portion is forwarded again for each.

@@ -10,6 +10,7 @@
 //! and those that have lost their turn, or got none, stand in line once more, ahead of new ones.
 
 use std::future::ready;
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -19,8 +20,14 @@ use korum_protocol::limits::REQUEST_BYTES_MAX;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::env::Tick;
+use crate::store::allocator::SHORT_BYTES_MAX;
+
 /// A request of more is long, bytes.
 pub(super) const LONG_REQUEST_BYTES: usize = 64 << 10;
+/// Requests that stand in line only while many such wait: each takes a whole buffer, and is too long for the gaps that
+/// short entries leave.
+const MIDDLING_BYTES: RangeInclusive<usize> = SHORT_BYTES_MAX..=LONG_REQUEST_BYTES;
 /// The part of the memory limit that requests may take whose turn it is.
 pub(super) const LIMIT_PART: u64 = 64;
 /// That budget is handed out in so many equal shares, so that it follows a limit that changes.
@@ -61,6 +68,10 @@ pub struct Intake {
     extensions: Arc<Semaphore>,
     /// Each that waits for its first turn holds it.
     waiting: Arc<()>,
+    /// Each of middling length that waits, for memory or in line, holds it.
+    middling: Arc<()>,
+    /// When the last of those began to wait for memory.
+    put_off: AtomicU64,
     tally: Arc<Tally>,
 }
 
@@ -99,6 +110,8 @@ impl Default for Intake {
             shares: line(SHARES),
             extensions: line(TURNS_MIN),
             waiting: Arc::default(),
+            middling: Arc::default(),
+            put_off: AtomicU64::new(0),
             tally: Arc::default(),
         }
     }
@@ -107,14 +120,30 @@ impl Default for Intake {
 impl Intake {
     /// Waits until a request of so many bytes may be read, under a memory limit of so many. Safe to drop.
     pub(super) async fn turn(&self, bytes: usize, limit: u64) -> Turn {
-        let _waits = Arc::clone(&self.waiting);
+        let _waits = Arc::clone(if bytes > LONG_REQUEST_BYTES { &self.waiting } else { &self.middling });
         self.turn_behind(self.door.acquire(), bytes, limit).await
+    }
+
+    /// Requests of so many bytes each wait for memory, until what is returned is dropped.
+    pub(super) fn note_wait(&self, bytes: usize, now: Tick) -> Option<Arc<()>> {
+        MIDDLING_BYTES.contains(&bytes).then(|| {
+            self.put_off.store(now.0, Relaxed);
+            Arc::clone(&self.middling)
+        })
+    }
+
+    /// Does a new write of so many bytes stand in line, though it is not long? Not just because there is one: it would
+    /// never end.
+    pub(super) fn holds_back(&self, bytes: usize, now: Tick) -> bool {
+        MIDDLING_BYTES.contains(&bytes)
+            && are_many(&self.middling)
+            && now.since(Tick(self.put_off.load(Relaxed))) < PATIENCE
     }
 
     /// The most bytes that are read at first of what may be a long request.
     #[inline]
     pub(super) fn first_bytes(&self) -> usize {
-        if Arc::strong_count(&self.waiting) > LONG_LINE { HEAD_BYTES } else { usize::MAX }
+        if are_many(&self.waiting) || are_many(&self.middling) { HEAD_BYTES } else { usize::MAX }
     }
 
     /// The same; what `entrance` gives is held until the turn begins.
@@ -179,6 +208,10 @@ impl Intake {
             }
         }
     }
+}
+
+fn are_many(held: &Arc<()>) -> bool {
+    Arc::strong_count(held) > LONG_LINE
 }
 
 impl Drop for Turn {
@@ -419,5 +452,16 @@ mod tests {
         };
         let (is_kept, second) = tokio::join!(read, intake.turn(2048, LIMIT));
         assert!(is_kept && second.is_kept());
+    }
+
+    #[test]
+    fn middling_writes_are_held_back_only_while_many_have_lately_waited_for_memory() {
+        let (intake, now) = (Intake::default(), Tick(7));
+        let mut waits: Vec<_> = (1..LONG_LINE).map(|_| intake.note_wait(30_000, now)).collect();
+        waits.push(intake.note_wait(100, now));
+        assert!(!intake.holds_back(30_000, now) && intake.first_bytes() > HEAD_BYTES);
+        waits.push(intake.note_wait(30_000, now));
+        assert!(intake.holds_back(30_000, now) && intake.first_bytes() == HEAD_BYTES);
+        assert!(!intake.holds_back(3000, now) && !intake.holds_back(30_000, now + PATIENCE));
     }
 }

@@ -248,6 +248,12 @@ impl Node {
         self.limit.swell.is_patient(self.clock().now())
     }
 
+    /// Has a write waited for memory that is not there yet?
+    #[must_use]
+    pub fn puts_writes_off(&self) -> bool {
+        self.limit.swell.is_felt() || self.limit.here.expected() > 0
+    }
+
     /// Do keys go when it is full?
     #[must_use]
     pub fn may_evict(&self) -> bool {

@@ -33,7 +33,7 @@ pub(in crate::net) struct Refusal {
 impl Connection {
     /// Is a request under way for which there is a line? Who has not logged in gets no place there.
     pub(super) fn is_in_long_request(&self) -> bool {
-        self.extent().0 > LONG_REQUEST_BYTES
+        (self.is_held_back || self.extent().0 > LONG_REQUEST_BYTES)
             && self.node.live.maxmemory() > 0
             && self.session.authenticated
             && self.skipped.is_none()
@@ -43,8 +43,12 @@ impl Connection {
     /// pipeline stays one batch. How many bytes; the next read finds a connection that has ended.
     #[cold]
     pub(super) fn read_behind_head(&mut self, context: &mut Context<'_>) -> usize {
-        let is_long =
-            matches!(self.parser.parse(&self.input), Ok(Parsed::Incomplete)) && self.is_in_long_request();
+        let is_begun = matches!(self.parser.parse(&self.input), Ok(Parsed::Incomplete));
+        self.is_held_back = is_begun
+            && self.node.clients.intake.holds_back(self.extent().0, self.node.clock().now())
+            && self.allowed_write().is_some();
+        let is_long = is_begun && self.is_in_long_request();
+        self.is_held_back &= is_long;
         self.parser.restart();
         if is_long {
             return 0;
@@ -116,7 +120,7 @@ impl Connection {
 
     /// The connection may wait for any time, or has nothing under way.
     pub(super) fn end_turn(&mut self) {
-        (self.turn, self.inflow) = (None, None);
+        (self.turn, self.inflow, self.is_held_back) = (None, None, false);
     }
 
     /// Is it the `EXEC` of a transaction for which room has to be made first?
@@ -215,7 +219,7 @@ impl Connection {
 
     /// False if it has left the line since something else is to be done.
     async fn stand_in_line(&mut self) -> bool {
-        let ((_, bytes), limit) = (self.extent(), self.node.live.maxmemory());
+        let (bytes, limit) = (self.extent().1.max(LONG_REQUEST_BYTES), self.node.live.maxmemory());
         if self.input.len() <= 2 * LONG_REQUEST_BYTES {
             // Hundreds may wait: none holds more than it has sent.
             self.input.shrink();

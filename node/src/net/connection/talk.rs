@@ -118,7 +118,7 @@ impl Connection {
     /// Is anything of requests under way beside what its input has?
     #[inline]
     pub(super) fn is_midway(&self) -> bool {
-        self.turn.is_some() || self.skipped.is_some() || self.jam.unread.bytes() > 0
+        self.turn.is_some() || self.is_held_back || self.skipped.is_some() || self.jam.unread.bytes() > 0
     }
 
     /// Is nothing to be done but to wait for the next request?
