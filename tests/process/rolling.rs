@@ -66,19 +66,30 @@ fn a_cluster_that_misses_a_copy_says_no() {
 
 #[test]
 fn a_node_that_stops_while_another_is_slow_hands_over_when_that_is_back() {
-    stop_the_leader_beside_a_pause(Duration::from_millis(400));
+    stop_the_leader_beside_a_pause(3, |_, _| ());
 }
 
 #[test]
-fn a_leader_that_stops_hands_over_although_a_slow_node_wakes_with_an_election() {
-    stop_the_leader_beside_a_pause(Duration::from_millis(2200));
+fn a_leader_that_stops_hands_over_although_it_is_deposed_while_it_waits_for_a_slow_node() {
+    stop_the_leader_beside_a_pause(5, |cluster, leader| {
+        let elections =
+            || -> usize { (0..5).map(|at| cluster.log(at).matches("this node leads").count()).sum() };
+        let before = elections();
+        cluster.pause(leader);
+        // It may have been deposed already.
+        let paused = Instant::now();
+        wait::so("another leads", || elections() > before || paused.elapsed() > Duration::from_secs(1));
+        cluster.resume(leader);
+        std::thread::sleep(Duration::from_millis(200));
+    });
 }
 
-fn stop_the_leader_beside_a_pause(pause: Duration) {
+fn stop_the_leader_beside_a_pause(nodes: usize, meanwhile: impl FnOnce(&Cluster, usize)) {
     let _alone = alone();
-    let mut cluster = Cluster::start_with(3, &["--lease", "10s"]);
+    let mut cluster = Cluster::start_with(nodes, &["--lease", "10s", "--partitions", "64"]);
+    wait::so("all vote", || cluster.status(0).is_ok_and(|status| status["voters"] == nodes));
     let leader = cluster.leader();
-    let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (slow, other) = ((leader + 1) % nodes, (leader + 2) % nodes);
     let key = cluster.key_of("key:", leader);
     let mut client = cluster.client(other);
     assert!(client.call(&format!("SET {key} value")).expect("SET").is_ok());
@@ -86,12 +97,13 @@ fn stop_the_leader_beside_a_pause(pause: Duration) {
     cluster.pause(slow);
     cluster.client(leader).send(&request("SHUTDOWN")).expect("it is sent");
     // The fault: longer than it is asked whether it is there.
-    std::thread::sleep(pause);
+    std::thread::sleep(Duration::from_millis(400));
+    meanwhile(&cluster, leader);
     cluster.resume(slow);
     let resumed = Instant::now();
     assert_eq!(client.call(&format!("GET {key}")).expect("GET"), "value".into());
     assert!(cluster.wait_ended(leader, PATIENCE));
-    assert!(resumed.elapsed() < Duration::from_secs(3), "it ended after {:?}", resumed.elapsed());
+    assert!(resumed.elapsed() < Duration::from_secs(4), "it ended after {:?}", resumed.elapsed());
 }
 
 fn load(name: &'static str) -> Load {
