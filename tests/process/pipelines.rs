@@ -127,16 +127,21 @@ fn an_mset_replaces_whatever_was_there_in_its_order_and_outlives_its_primary() {
 fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
     let _alone = alone();
     let mut cluster = Cluster::start(3);
-    let forms =
-        [("SET # #", -1), ("SET # # EX 1000", 1000), ("set # # px 2000000", 2000), ("SETEX # 3000 #", 3000)];
+    let forms = [
+        ("SET # #", -1),
+        ("SET # # EX 1000", 1000),
+        ("set # # px 2000000", 2000),
+        ("SETEX # 3000 #", 3000),
+        ("PSETEX # 4000000 #", 4000),
+    ];
     let of_all = |form: &dyn Fn(usize) -> &'static str| -> Vec<_> {
         (0..800).map(|at| words(&form(at).replace('#', &format!("k{at}")))).collect()
     };
 
     // Each key is written in one form, and then in the next.
     let mut client = cluster.client(0);
-    for round in [3, 0] {
-        let replies = client.pipeline(&of_all(&|at| forms[(at + round) % 4].0)).expect("replies");
+    for round in [forms.len() - 1, 0] {
+        let replies = client.pipeline(&of_all(&|at| forms[(at + round) % forms.len()].0)).expect("replies");
         assert!(replies.iter().all(Reply::is_ok));
     }
     let in_rows = client.figure("commands_in_rows");
@@ -148,7 +153,7 @@ fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
         ["GET #", "TTL #"].map(|form| client.pipeline(&of_all(&|_| form)).expect("replies"));
     for (at, (value, time)) in values.iter().zip(times).enumerate() {
         assert_eq!(value.text(), format!("k{at}"));
-        let given = forms[at % 4].1;
+        let given = forms[at % forms.len()].1;
         assert!(time.integer().is_some_and(|left| (given - 100..=given).contains(&left)), "k{at}: {time:?}");
     }
 }

@@ -94,7 +94,7 @@ fn leaves_a_door(node: &Node, users: &Users, names: &[&[u8]], rules: Option<&Rul
             || name == DEFAULT.as_bytes() && !config.network.requirepass.is_empty()
             || takes_certificates;
         let mut selectors = std::iter::once(&rules.root).chain(&rules.selectors);
-        let may = set_user.is_some_and(|spec| selectors.any(|it| it.commands.allow(spec, None)));
+        let may = set_user.is_some_and(|spec| selectors.any(|it| it.commands.allow(spec.id, None)));
         rules.is_on && has_password && may
     };
     let mut others = users.iter().filter(|user| !names.contains(&user.name.as_bytes()));

@@ -9,7 +9,7 @@ use super::patterns::Access;
 use super::rules::Rules;
 use super::selector::Selector;
 use crate::command::keys::keys_with_flags;
-use crate::command::{CommandId, CommandSpec, Flags, KeyFlags, key_positions, lookup};
+use crate::command::{CommandId, CommandSpec, Flags, KeyFlags, KeyForm, KeySpec, key_positions};
 use crate::resp::{Args, Short};
 
 /// What is forbidden; of several selectors, what the one says that comes nearest to allowing the request.
@@ -70,6 +70,9 @@ impl Rules {
         if self.root.keys.are_all() && self.root.check(spec, args, &[]).is_ok() {
             return Ok(());
         }
+        if has_one_key(spec) && args.len() > 1 && self.root.check(spec, args, &[(1, Access::FULL)]).is_ok() {
+            return Ok(());
+        }
         let keys = keys(spec, args);
         let mut denial = Denial::Command;
         for selector in std::iter::once(&self.root).chain(&self.selectors) {
@@ -84,17 +87,19 @@ impl Rules {
     /// Would [`Self::check`] allow this request?
     #[must_use]
     pub fn allow_short(&self, request: &Short<'_>) -> bool {
-        let Some(spec) = lookup(request.name().as_bytes()) else { return false };
         let access = Access { reads: request.value.is_none(), writes: request.value.is_some() };
         std::iter::once(&self.root).chain(&self.selectors).any(|selector| {
-            selector.commands.allow(spec, Some(request.key)) && selector.keys.allow(request.key, access)
+            selector.commands.allow(request.command, Some(request.key))
+                && selector.keys.allow(request.key, access)
         })
     }
 
     /// Is the command allowed with any keys at all? For a request of which only the name has come.
     #[must_use]
     pub fn allow_command(&self, spec: &CommandSpec) -> bool {
-        std::iter::once(&self.root).chain(&self.selectors).any(|selector| selector.commands.allow(spec, None))
+        std::iter::once(&self.root)
+            .chain(&self.selectors)
+            .any(|selector| selector.commands.allow(spec.id, None))
     }
 }
 
@@ -102,7 +107,7 @@ impl Selector {
     fn check(&self, spec: &CommandSpec, args: &Args<'_>, keys: &[(usize, Access)]) -> Result<(), Denial> {
         // Everybody may say who they are, and leave.
         let is_for_all = spec.flags.contains(Flags::NO_AUTH);
-        if !is_for_all && !self.commands.allow(spec, args.get(1)) {
+        if !is_for_all && !self.commands.allow(spec.id, args.get(1)) {
             return Err(Denial::Command);
         }
         if let Some((at, _)) = keys.iter().find(|(at, access)| !self.keys.allow(&args[*at], *access)) {
@@ -117,6 +122,11 @@ impl Selector {
             None => Ok(()),
         }
     }
+}
+
+/// Is its first argument a key, and no other, whatever they are?
+fn has_one_key(spec: &CommandSpec) -> bool {
+    matches!(spec.keys, [KeySpec { form: KeyForm::Range, first: 1, last: 0, .. }]) && spec.find_keys.is_none()
 }
 
 /// The keys of a request and what happens to each. Where the specifications do not name one that the command is routed
@@ -165,13 +175,26 @@ mod tests {
 
     use super::*;
     use crate::command::resolve;
+    use crate::command::table::all;
     use crate::resp::{RequestParser, encode_request};
+
+    #[test]
+    fn who_is_said_to_have_one_key_has_no_other() {
+        let (mut bytes, mut parser) = (BytesMut::new(), RequestParser::default());
+        encode_request(&["name", "1", "2", "store", "3", "streams", "4", "5"], &mut bytes);
+        let args = parser.whole(&bytes).unwrap();
+        let with_one: Vec<_> = all().filter(|spec| has_one_key(spec)).collect();
+        assert!(with_one.len() > 100);
+        for spec in with_one {
+            assert!(keys(spec, &args).iter().all(|(at, _)| *at == 1), "{}", spec.full_name);
+        }
+    }
 
     proptest! {
         #[test]
         fn short_requests_are_allowed_as_any_others(
-            words in subsequence(vec!["%R~a*", "%W~*b", "~c", "+@read", "+set|ab", "+setex", "-mget", "(~* +set)", "(%R~b +get)"], 0..9),
-            line in select(vec!["GET k", "MGET k", "SET k get", "SET k v EX 5", "SETEX k 5 v"]),
+            words in subsequence(vec!["%R~a*", "%W~*b", "~c", "+@read", "+set|ab", "+setex", "+psetex", "-mget", "(~* +set)", "(%R~b +get)"], 0..9),
+            line in select(vec!["GET k", "MGET k", "SET k get", "SET k v EX 5", "SETEX k 5 v", "PSETEX k 5 v"]),
             key in select(vec!["a", "ab", "b", "c", "d"]),
         ) {
             let (mut rules, mut bytes, mut parser) = (Rules::default(), BytesMut::new(), RequestParser::default());

@@ -40,12 +40,12 @@ impl Commands {
 
     /// May this command be run with this first argument?
     #[must_use]
-    pub fn allow(&self, spec: &CommandSpec, first_argument: Option<&[u8]>) -> bool {
-        let (word, bit) = place(spec.id);
+    pub fn allow(&self, command: CommandId, first_argument: Option<&[u8]>) -> bool {
+        let (word, bit) = place(command);
         self.allowed[word] & bit != 0
             || first_argument.is_some_and(|given| {
                 let is_it = |(id, allowed): &(CommandId, String)| {
-                    *id == spec.id && allowed.as_bytes().eq_ignore_ascii_case(given)
+                    *id == command && allowed.as_bytes().eq_ignore_ascii_case(given)
                 };
                 self.first_arguments.iter().any(is_it)
             })

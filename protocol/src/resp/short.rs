@@ -1,5 +1,5 @@
-//! Requests of the shapes that nearly all have: `GET key`, `SET key value [EX seconds|PX ms]`, `SETEX key seconds value`;
-//! and `MGET key`, as which nodes forward each key of an `MGET`.
+//! Requests of the shapes that nearly all have: `GET key`, `SET key value [EX seconds|PX ms]`, `SETEX key seconds value`
+//! or `PSETEX`; and `MGET key`, as which nodes forward each key of an `MGET`.
 //!
 //! For: knowing them at a glance. What is of another shape, or not whole, or wrong, is nothing to this room.
 //! Not here: all other requests (`request`), which also parses these, to the same arguments, and reads short strings
@@ -37,6 +37,7 @@ impl<'a> Short<'a> {
             CommandId::Get => "get",
             CommandId::MGet => "mget",
             CommandId::SetEx => "setex",
+            CommandId::PSetEx => "psetex",
             _ => "set",
         }
     }
@@ -51,6 +52,7 @@ impl<'a> Short<'a> {
             b"*3\r\n$3\r\n" | b"*5\r\n$3\r\n" => (CommandId::Set, word(b"set", rest)?),
             b"*2\r\n$4\r\n" => (CommandId::MGet, word(b"mget", rest)?),
             b"*4\r\n$5\r\n" => (CommandId::SetEx, word(b"setex", rest)?),
+            b"*4\r\n$6\r\n" => (CommandId::PSetEx, word(b"psetex", rest)?),
             _ => return None,
         };
         let (key, rest) = string(rest)?;
@@ -58,7 +60,7 @@ impl<'a> Short<'a> {
             b'2' => (None, None, rest),
             b'3' => string(rest).map(|(value, rest)| (Some(value), None, rest))?,
             b'4' => {
-                let (ttl_ms, rest) = ttl(1000, rest)?;
+                let (ttl_ms, rest) = ttl(if command == CommandId::SetEx { 1000 } else { 1 }, rest)?;
                 let (value, rest) = string(rest)?;
                 (Some(value), Some(ttl_ms), rest)
             }
@@ -119,7 +121,7 @@ mod tests {
     /// Requests, whole or cut, some with a byte that is wrong.
     fn bytes() -> impl Strategy<Value = Vec<u8>> {
         let name = proptest::sample::select(vec![
-            "GET", "set", "SeT", "gEt", "SETex", "SETNX", "DEL", "GETS", "mGET",
+            "GET", "set", "SeT", "gEt", "SETex", "pSETEX", "SETNX", "DEL", "GETS", "mGET",
         ]);
         let of = |words: &'static [&str]| proptest::sample::select(words).prop_map(Vec::from);
         let word = prop_oneof![
@@ -156,6 +158,7 @@ mod tests {
             [_, _] if is(0, "mget") => (CommandId::MGet, None, 0),
             [_, _, value] if is(0, "set") => (CommandId::Set, Some(value), 0),
             [_, _, time, value] if is(0, "setex") => (CommandId::SetEx, Some(value), 1000 * count(time)?),
+            [_, _, time, value] if is(0, "psetex") => (CommandId::PSetEx, Some(value), count(time)?),
             [_, _, value, _, time] if is(0, "set") && is(3, "ex") => {
                 (CommandId::Set, Some(value), 1000 * count(time)?)
             }
