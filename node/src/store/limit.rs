@@ -32,12 +32,12 @@ mod tell;
 mod vacancy;
 mod watch;
 
-use std::sync::Arc;
 use std::sync::atomic::{
     AtomicBool, AtomicU64,
     Ordering::{Acquire, Relaxed},
     fence,
 };
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -361,7 +361,9 @@ impl Node {
     }
 
     fn policy(&self) -> Option<Policy> {
-        Policy::named(POLICIES[self.live.policy()])
+        static ALL: LazyLock<[Option<Policy>; POLICIES.len()]> =
+            LazyLock::new(|| std::array::from_fn(|at| Policy::named(POLICIES[at])));
+        ALL[self.live.policy()]
     }
 }
 
