@@ -124,9 +124,10 @@ mod system {
         }
     }
 
-    /// Has the other side closed, behind what there is to read? To be asked when there is something.
-    pub async fn is_ended(stream: &TcpStream) -> bool {
-        stream.ready(tokio::io::Interest::READABLE).await.is_ok_and(|ready| ready.is_read_closed())
+    /// Returns when the other side has closed, however much there is to read before that. Safe to cancel.
+    pub async fn ended(stream: &TcpStream) {
+        // Only urgent data and the end satisfy this interest, and tokio asks the system for none of the former.
+        let _ = stream.ready(tokio::io::Interest::PRIORITY).await;
     }
 
     #[cfg(test)]
@@ -141,6 +142,20 @@ mod system {
                 DetachedStream::connect_timeout(&listener.local_addr().unwrap(), Duration::from_secs(10))
                     .unwrap();
             }
+        }
+
+        #[tokio::test]
+        async fn the_end_is_seen_behind_what_is_unread_and_not_before() {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (receiver, _) = listener.accept().await.unwrap();
+            offer(&mut sender, b"unread").unwrap();
+            socket2::SockRef::from(&sender).send_out_of_band(b"!").unwrap();
+            receiver.readable().await.unwrap();
+            let mut end = std::pin::pin!(ended(&receiver));
+            assert!(tokio::time::timeout(Duration::from_millis(20), &mut end).await.is_err());
+            drop(sender);
+            tokio::time::timeout(Duration::from_secs(10), end).await.unwrap();
         }
 
         #[tokio::test]
@@ -260,12 +275,12 @@ mod system {
     }
 
     /// Nobody knows here before it is read.
-    pub async fn is_ended(_: &TcpStream) -> bool {
-        false
+    pub async fn ended(_: &TcpStream) {
+        std::future::pending().await
     }
 }
 
 pub use system::{
-    DetachedStream, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, is_ended, listen, offer,
+    DetachedStream, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, ended, listen, offer,
     offer_slices, resolve, tune, tune_client,
 };

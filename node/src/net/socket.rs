@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use super::tls::carrier::{self, TlsStream};
-use crate::env::transport::{OwnedReadHalf, OwnedWriteHalf, TcpStream, is_ended, offer, offer_slices};
+use crate::env::transport::{OwnedReadHalf, OwnedWriteHalf, TcpStream, ended, offer, offer_slices};
 
 /// What rustls keeps for a socket that is full.
 pub(super) const UNFLUSHED_BYTES_MAX: usize = 64 << 10;
@@ -50,15 +50,17 @@ impl Socket {
         }
     }
 
-    /// Has the other side closed, behind what there is to read? To be asked when there is something.
-    pub async fn is_ended(&self) -> bool {
-        let stream = match self {
+    /// Returns when the other side has closed. What it has sent before that stays unread. Safe to cancel.
+    pub async fn ended(&mut self) {
+        if !matches!(self.has_more().await, Ok(true)) {
+            return;
+        }
+        let stream = match &*self {
             Self::Plain(stream) => Some(stream),
             Self::Tls(stream) => stream.get_ref().0.socket(),
         };
-        match stream {
-            Some(stream) => is_ended(stream).await,
-            None => true,
+        if let Some(stream) = stream {
+            ended(stream).await;
         }
     }
 

@@ -24,7 +24,7 @@ use crate::net::measure::Measure;
 use crate::net::socket::Socket;
 use crate::net::spool::Unsent;
 
-/// Pause between looks whether a client that waits and has sent more is still there. `WAIT` goes on for as long after it
+/// Pause between looks whether a client that waits and reads nothing is still there. `WAIT` goes on for as long after it
 /// has closed: a client may send its last command, close its side, and read on.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// For so long a change of several steps goes on when its client is killed; a transaction may have a `DEBUG SLEEP`.
@@ -164,13 +164,6 @@ fn may_wait_for_others(spec: &CommandSpec) -> bool {
     spec.id == CommandId::Wait || spec.flags.contains(Flags::BLOCKING)
 }
 
-/// Returns when the other side has closed. What it sends before that stays unread.
-async fn until_closed(socket: &mut Socket) {
-    while matches!(socket.has_more().await, Ok(true)) && !socket.is_ended().await {
-        tokio::time::sleep(LOOK_PAUSE).await;
-    }
-}
-
 impl Meanwhile {
     /// Writes messages as they come, until the other side has closed or the client is killed. Safe to cancel, if
     /// [`Self::finish`] follows.
@@ -179,7 +172,7 @@ impl Meanwhile {
         while !client.is_killed() {
             tokio::select! {
                 biased;
-                () = until_closed(socket) => return,
+                () = socket.ended() => return,
                 () = client.needed(), if is_written => self.take(client),
                 () = std::future::ready(()), if !is_written => {}
             }
