@@ -1,5 +1,6 @@
 //! Commands that take long: only their own partition waits for them, and there everybody gets a turn.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -99,6 +100,28 @@ fn a_write_of_very_many_short_arguments_holds_up_no_other_partition() {
             (beside, took / 2)
         });
     }
+}
+
+#[test]
+fn counting_the_keys_of_a_large_slot_holds_nobody_up() {
+    let _alone = alone();
+    let (cluster, primary, other) = with_set(0, "20s");
+    let mut client = patient(&cluster, primary);
+    for first in (0..400_000).step_by(10_000) {
+        let pairs: String = (first..first + 10_000).map(|key| format!(" {{big}}{key} v")).collect();
+        assert!(client.call(&format!("MSET{pairs}")).expect("MSET").is_ok());
+    }
+    let slot = client.call("CLUSTER KEYSLOT {big}").expect("a slot").text();
+    let count = format!("CLUSTER COUNTKEYSINSLOT {slot}");
+    wait::assert_quick("a key of that slot", |_| {
+        let (took, [beside]) = waits_beside(&cluster, primary, ["EXISTS {big}0".to_owned()], || {
+            assert_eq!(client.call(&count).expect("a count").integer(), Some(400_000));
+        });
+        (beside, took / 2)
+    });
+    assert_eq!(cluster.client(other).call(&count).expect("a count").integer(), Some(0));
+    let listed = client.call(&format!("CLUSTER GETKEYSINSLOT {slot} 9000")).expect("keys");
+    assert_eq!(BTreeSet::from_iter(listed.items().iter().map(Reply::text)).len(), 9000);
 }
 
 #[test]

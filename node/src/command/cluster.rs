@@ -3,7 +3,6 @@
 //! For: parsing and answering from a view; what has to be done is returned as an [`Outcome`].
 //! Not here: the long topology replies (`topology`), Korum's own words (`korum`).
 
-use bytes::Bytes;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::{Liveness, MapChange, View};
 use korum_protocol::placement::slot::slot_of;
@@ -17,16 +16,8 @@ use crate::config::HostPort;
 /// Number of slots.
 const SLOTS: i64 = 16384;
 
-/// Most keys that one `GETKEYSINSLOT` returns, so that one request cannot hold a partition for long.
+/// Most keys that one `GETKEYSINSLOT` returns: its answer is written whole.
 const KEYS_MAX: usize = 100_000;
-
-/// What the store tells of a slot; only keys of partitions of which this node is primary.
-pub trait SlotKeys {
-    /// Number of keys.
-    fn count(&self, slot: u16) -> usize;
-    /// Up to `count` keys.
-    fn keys(&self, slot: u16, count: usize) -> Vec<Bytes>;
-}
 
 /// A connection to another node, as `CLUSTER LINKS` lists it.
 #[derive(Clone, Debug)]
@@ -55,8 +46,6 @@ pub struct ClusterContext<'a> {
     pub topology: &'a TopologyCache,
     /// How they are to be.
     pub manner: Manner,
-    /// The store.
-    pub keys: &'a dyn SlotKeys,
     /// Links to other nodes.
     pub links: &'a [Link],
 }
@@ -90,8 +79,8 @@ pub fn cluster(args: Args<'_>, context: &ClusterContext<'_>, reply: &mut ReplyWr
         "slots" => topology(context, TopologyKind::Slots, reply),
         "shards" => topology(context, TopologyKind::Shards, reply),
         "keyslot" => reply.integer(i64::from(slot_of(&args[2]))),
-        "countkeysinslot" => count_keys(&args[2], context, reply),
-        "getkeysinslot" => get_keys(args, context, reply),
+        "countkeysinslot" => return count_keys(&args[2], reply),
+        "getkeysinslot" => return get_keys(args, reply),
         "links" => links(context, reply),
         "replicas" | "slaves" => with_node(&args[2], context, reply, |_, reply| reply.array(0)),
         "count-failure-reports" => with_node(&args[2], context, reply, |_, reply| reply.integer(0)),
@@ -153,25 +142,22 @@ fn slot(argument: &[u8]) -> Result<Option<u16>, &'static str> {
     Ok(u16::try_from(number).ok().filter(|&slot| i64::from(slot) < SLOTS))
 }
 
-fn count_keys(argument: &[u8], context: &ClusterContext<'_>, reply: &mut ReplyWriter<'_>) {
+fn count_keys(argument: &[u8], reply: &mut ReplyWriter<'_>) -> Outcome {
     match slot(argument) {
         Err(text) => reply.error(text),
         Ok(None) => reply.error("ERR Invalid slot"),
-        Ok(Some(slot)) => reply.integer(context.keys.count(slot) as i64),
+        Ok(Some(slot)) => return Outcome::CountKeys { slot },
     }
+    Outcome::Replied
 }
 
-fn get_keys(args: Args<'_>, context: &ClusterContext<'_>, reply: &mut ReplyWriter<'_>) {
-    let (slot, Some(count)) = (slot(&args[2]), integer(&args[3])) else { return reply.error(NOT_AN_INTEGER) };
-    match (slot, usize::try_from(count)) {
-        (Err(text), _) => reply.error(text),
-        (Ok(Some(slot)), Ok(count)) => {
-            let keys = context.keys.keys(slot, count.min(KEYS_MAX));
-            reply.array(keys.len());
-            keys.iter().for_each(|key| reply.bulk(key));
-        }
+fn get_keys(args: Args<'_>, reply: &mut ReplyWriter<'_>) -> Outcome {
+    match (slot(&args[2]), integer(&args[3]).map(usize::try_from)) {
+        (Err(_), _) | (_, None) => reply.error(NOT_AN_INTEGER),
+        (Ok(Some(slot)), Some(Ok(count))) => return Outcome::ListKeys { slot, count: count.min(KEYS_MAX) },
         _ => reply.error("ERR Invalid slot or number of keys"),
     }
+    Outcome::Replied
 }
 
 fn links(context: &ClusterContext<'_>, reply: &mut ReplyWriter<'_>) {
@@ -291,17 +277,6 @@ mod tests {
     use crate::command::subcommand::testing::answer;
     use crate::command::test_maps::{grown, single};
 
-    struct Three;
-
-    impl SlotKeys for Three {
-        fn count(&self, slot: u16) -> usize {
-            usize::from(slot)
-        }
-        fn keys(&self, _slot: u16, count: usize) -> Vec<Bytes> {
-            vec![Bytes::from_static(b"k"); count.min(3)]
-        }
-    }
-
     fn run(line: &str, view: &View, has_lease: bool, version: ProtocolVersion) -> (String, Outcome) {
         let topology = TopologyCache::new(NodeId(1));
         let links = [Link {
@@ -317,7 +292,6 @@ mod tests {
             has_lease,
             topology: &topology,
             manner: Manner::default(),
-            keys: &Three,
             links: &links,
         };
         let mut outcome = Outcome::Replied;
@@ -363,8 +337,9 @@ mod tests {
     #[test]
     fn small_answers() {
         assert_eq!(ask("keyslot a"), ":15495\r\n");
-        assert_eq!(ask("countkeysinslot 7"), ":7\r\n");
-        assert_eq!(ask("getkeysinslot 0 2"), "*2\r\n$1\r\nk\r\n$1\r\nk\r\n");
+        let left = |line| run(line, &single(64), true, Resp2).1;
+        assert_eq!(left("countkeysinslot 7"), Outcome::CountKeys { slot: 7 });
+        assert_eq!(left("getkeysinslot 0 999999"), Outcome::ListKeys { slot: 0, count: KEYS_MAX });
         assert_eq!(ask("myid"), format!("$40\r\n{}\r\n", NodeId(1)));
         assert_eq!(ask("myshardid").len(), 47);
         assert_eq!(ask(&format!("replicas {}", NodeId(1))), "*0\r\n");

@@ -1,11 +1,11 @@
 //! No arguments make a command of these families panic.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use korum_protocol::id::NodeId;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use proptest::prelude::*;
 
-use super::cluster::{ClusterContext, SlotKeys, cluster};
+use super::cluster::{ClusterContext, cluster};
 use super::latency::{LatencyFigures, latency};
 use super::test_maps::{grown, split};
 use super::topology::{Manner, TopologyCache};
@@ -20,17 +20,6 @@ use crate::config::live::Live;
 use crate::env::Tick;
 use crate::net::clients::Registry;
 use crate::net::session::{PortKind, Session};
-
-struct NoKeys;
-
-impl SlotKeys for NoKeys {
-    fn count(&self, _: u16) -> usize {
-        0
-    }
-    fn keys(&self, _: u16, _: usize) -> Vec<Bytes> {
-        Vec::new()
-    }
-}
 
 const WORDS: &str = "client cluster korum config info hello auth ping echo select quit reset list kill pause unpause \
     unblock reply setname getname setinfo id info no-evict no-touch tracking trackinginfo caching getredir help addr \
@@ -82,7 +71,6 @@ proptest! {
                     has_lease: true,
                     topology: &topology,
                     manner: Manner { with_replicas: true, with_tls: false },
-                    keys: &NoKeys,
                     links: &[],
                 };
                 let _ = cluster(args, &context, reply);

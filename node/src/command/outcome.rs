@@ -1,6 +1,6 @@
 //! What a command of the operator leaves to do.
 //!
-//! For: keeping parsing and answering apart from acting: the caller proposes and joins.
+//! For: keeping parsing and answering apart from acting: the caller proposes, joins and walks.
 
 use korum_protocol::map::MapChange;
 
@@ -16,6 +16,18 @@ pub enum Outcome {
     Propose(MapChange),
     /// Re-form the quorum from this node and those that answer. No reply is written yet.
     Reform,
+    /// Tell how many keys this node serves in a slot. No reply is written yet.
+    CountKeys {
+        /// Which.
+        slot: u16,
+    },
+    /// Name them. No reply is written yet.
+    ListKeys {
+        /// Of which slot.
+        slot: u16,
+        /// At most so many.
+        count: usize,
+    },
     /// Bring this node and another into one cluster. No reply is written yet.
     Meet {
         /// Where the other is.

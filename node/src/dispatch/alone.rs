@@ -1,8 +1,9 @@
 //! Commands that wait for the cluster, and so are run between batches.
 //!
 //! For: proposals of operators, changes of users and of settings that hold for all, `SHUTDOWN`, `SWAPDB`; what goes over
-//! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`; `INFO`, which counts them everywhere, `PUBSUB` and `KORUM HOTKEYS`, which
-//! ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT KILL` and `UNBLOCK`.
+//! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO`, which counts them everywhere, `PUBSUB` and
+//! `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT KILL`
+//! and `UNBLOCK`.
 //! Not here: parsing them (`command`).
 
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
 use super::keyless::{Asker, ask_cluster};
 use super::{
-    databases, functions, keys, notable, publish, scripts, settings, sizes, stop, transaction, users, wait,
+    databases, functions, keys, notable, publish, scripts, settings, sizes, slot_keys, stop, transaction,
+    users, wait,
 };
 use crate::admin::{info, snapshot};
 use crate::cluster::{MeetError, ReformError};
@@ -49,6 +51,8 @@ pub fn is_work(spec: &CommandSpec) -> bool {
     matches!(
         spec.id,
         CommandId::Keys
+            | CommandId::ClusterCountkeysinslot
+            | CommandId::ClusterGetkeysinslot
             | CommandId::FlushDb
             | CommandId::FlushAll
             | CommandId::ClientKill
@@ -86,6 +90,8 @@ fn is_for_the_cluster(id: CommandId) -> bool {
             | CommandId::ScriptKill
             | CommandId::ClusterMeet
             | CommandId::ClusterForget
+            | CommandId::ClusterCountkeysinslot
+            | CommandId::ClusterGetkeysinslot
             | CommandId::AclSetuser
             | CommandId::AclDeluser
             | CommandId::KorumHotkeys
@@ -179,14 +185,17 @@ async fn run_flat(
         _ if spec.flags.contains(Flags::PUBSUB) => {
             return publish::ask(node, spec, args, caller, &mut reply).await;
         }
-        CommandId::ClusterMeet | CommandId::ClusterForget => {
-            ask_cluster(node, &view, *args, caller.with_tls, &mut reply)
-        }
+        CommandId::ClusterMeet
+        | CommandId::ClusterForget
+        | CommandId::ClusterCountkeysinslot
+        | CommandId::ClusterGetkeysinslot => ask_cluster(node, &view, *args, caller.with_tls, &mut reply),
         _ => korum::korum(*args, &view, &snapshot::state(node, &view), caller.with_tls, &mut reply),
     };
     match outcome {
         Outcome::Replied => {}
         Outcome::Propose(change) => propose(node, change, &mut reply).await,
+        Outcome::CountKeys { slot } => slot_keys::count(node, slot, &mut reply).await,
+        Outcome::ListKeys { slot, count } => slot_keys::list(node, slot, count, &mut reply).await,
         Outcome::Reform => match node.cluster().reform().await {
             Ok(reformed) => reply.lines(&korum::reformed(&reformed)),
             Err(error @ ReformError::Refused(_)) => reply.error(&format!("ERR {error}")),

@@ -5,10 +5,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, introspect};
 use korum_protocol::map::View;
-use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
 
@@ -19,7 +17,7 @@ use crate::acl::log::Denied;
 use crate::admin::load::Load;
 use crate::admin::{metrics, snapshot};
 use crate::command::acl::AclContext;
-use crate::command::cluster::{ClusterContext, SlotKeys, cluster};
+use crate::command::cluster::{ClusterContext, cluster};
 use crate::command::korum::{self, korum};
 use crate::command::latency::{LatencyFigures, latency};
 use crate::command::outcome::Outcome;
@@ -30,8 +28,6 @@ use crate::env::random::random;
 use crate::net::clients::{Client, Flag};
 use crate::net::session::Session;
 use crate::node::Node;
-use crate::store::HashPosition;
-use crate::store::database::split;
 
 /// The connection that asks.
 pub struct Asker<'a> {
@@ -181,9 +177,9 @@ fn answer_container(
         }
         "pubsub" => pubsub::pubsub(spec, args, &node.clients.hub, reply),
         "memory" => memory::memory(spec.id, || snapshot::memory(node), reply),
-        "cluster" => replied(ask_cluster(node, view, args, asker.session.with_tls, reply), reply),
+        "cluster" => replied(&ask_cluster(node, view, args, asker.session.with_tls, reply), reply),
         "korum" => {
-            replied(korum(args, view, &snapshot::state(node, view), asker.session.with_tls, reply), reply)
+            replied(&korum(args, view, &snapshot::state(node, view), asker.session.with_tls, reply), reply)
         }
         _ => reply.error("ERR this command is not supported by this version of Korum"),
     }
@@ -197,12 +193,9 @@ fn note_refused(node: &Node, me: &Client, user: Option<String>, command: &str) {
 }
 
 /// Commands that leave something to do run alone; these do not.
-fn replied(outcome: Outcome, reply: &mut ReplyWriter<'_>) {
-    match outcome {
-        Outcome::Replied => {}
-        Outcome::Propose(_) | Outcome::Reform | Outcome::Meet { .. } => {
-            reply.error("ERR this command has to be sent on its own")
-        }
+fn replied(outcome: &Outcome, reply: &mut ReplyWriter<'_>) {
+    if *outcome != Outcome::Replied {
+        reply.error("ERR this command has to be sent on its own");
     }
 }
 
@@ -220,61 +213,7 @@ pub(super) fn ask_cluster(
         has_lease: node.is_leased(),
         topology: &node.topology,
         manner: Manner { with_replicas: node.config().cluster.topology_replicas, with_tls },
-        keys: &KeysOfSlot { node, view },
         links: &snapshot::links(node),
     };
     cluster(args, &context, reply)
-}
-
-struct KeysOfSlot<'a> {
-    node: &'a Node,
-    view: &'a View,
-}
-
-impl KeysOfSlot<'_> {
-    fn visit(&self, slot: u16, mut visit: impl FnMut(&[u8]) -> bool) {
-        let id = self.view.partition_of_slot(slot);
-        if self.view.row(id).primary != Some(self.node.id()) {
-            return;
-        }
-        let now_ms = self.node.clock().wall_ms();
-        let partition = self.node.store().lock(id);
-        let mut from = Some(HashPosition::START);
-        while let Some(position) = from {
-            let keyspace = &partition.keyspace;
-            // Cluster-aware clients know the first database.
-            let first = keyspace.databases.room(0);
-            let scanned = keyspace.scan(position, 1024);
-            for entry in scanned.entries {
-                let (room, key) = split(entry.key());
-                let is_of_slot = room == first && slot_of(key) == slot;
-                if is_of_slot && !entry.is_expired(now_ms) && !visit(key) {
-                    return;
-                }
-            }
-            from = scanned.next;
-        }
-    }
-}
-
-impl SlotKeys for KeysOfSlot<'_> {
-    fn count(&self, slot: u16) -> usize {
-        let mut count = 0;
-        self.visit(slot, |_| {
-            count += 1;
-            true
-        });
-        count
-    }
-
-    fn keys(&self, slot: u16, count: usize) -> Vec<Bytes> {
-        let mut keys = Vec::new();
-        if count > 0 {
-            self.visit(slot, |key| {
-                keys.push(Bytes::copy_from_slice(key));
-                keys.len() < count
-            });
-        }
-        keys
-    }
 }

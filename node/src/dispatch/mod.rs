@@ -13,7 +13,7 @@
 //! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`,
 //! `SHUTDOWN` by `stop`, those that wait for something to come by `blocking`); those that speak for the whole cluster
 //! on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases` and `sizes`, `KEYS`
-//! by `keys`, which keys stand out by `notable`;
+//! by `keys`, those of a slot by `slot_keys`, which keys stand out by `notable`;
 //! what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
 //! `publish`, and scripts wait for `receipts` of theirs; new values of settings take effect in `settings`.
@@ -46,6 +46,7 @@ pub mod others;
 mod notable;
 pub mod databases;
 pub mod sizes;
+mod slot_keys;
 mod keys;
 pub mod blocking;
 pub mod transaction;
