@@ -340,6 +340,11 @@ impl Node {
         if self.view.load().map.epoch >= epoch {
             return Some(());
         }
+        self.adopted(epoch, wait).await
+    }
+
+    /// The same until clients have been told what follows from that map, too.
+    pub async fn adopted(&self, epoch: Epoch, wait: Duration) -> Option<()> {
         let mut epochs = self.watch_view();
         let reached = epochs.wait_for(|&present| present >= epoch);
         tokio::time::timeout(wait, reached).await.ok()?.ok()?;

@@ -423,3 +423,17 @@ fn nothing_is_taken_for_a_client_that_was_killed_or_unblocked() {
         assert_eq!(waiter.reply().is_ok(), end == "UNBLOCK");
     }
 }
+
+#[test]
+fn nothing_is_taken_for_a_user_who_was_deleted() {
+    let _alone = alone();
+    let cluster = Cluster::start(2);
+    for node in [0, 1].repeat(5) {
+        let (mut waiter, mut operator) = (cluster.client(node), cluster.client(node));
+        assert!(operator.call("ACL SETUSER worker on >secret ~* +@all").expect("a reply").is_ok());
+        waiter.send(b"AUTH worker secret\r\nBLPOP queue 0\r\n").expect("sent");
+        wait_blocked(&cluster, 1);
+        operator.send(b"ACL DELUSER worker\r\nRPUSH queue item\r\nLPOP queue\r\n").expect("sent");
+        assert_eq!([(); 3].map(|()| operator.reply().expect("a reply").text()), ["1", "1", "item"]);
+    }
+}

@@ -239,7 +239,7 @@ pub(super) async fn agree<E: From<String>>(
         let Some(change) = decide()? else { return Ok(false) };
         match node.cluster().propose(change.clone(), PROPOSE_WAIT).await {
             Ok(epoch) => {
-                let _ = node.reached(epoch, PROPOSE_WAIT).await;
+                let _ = node.adopted(epoch, PROPOSE_WAIT).await;
                 return Ok(true);
             }
             Err(ProposeError::Refused(Refusal::Outdated { at, .. })) if node.clock().now() < until => {

@@ -127,6 +127,8 @@ async fn change(
         {
             return Err(NO_DOOR.into());
         }
+        // What is pushed behind the answer is not taken by the old rules.
+        node.clients.have_left().await;
         Ok(has_changed)
     });
     task.await.unwrap_or_else(|_| Err("UNKNOWN this node stops; ACL LIST tells what was changed".into()))
