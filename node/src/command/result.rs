@@ -14,7 +14,9 @@ impl Call<'_> {
     /// What is told to its leeway when so many bytes are about to be taken.
     #[must_use]
     pub fn want(&self, more: usize) -> Want {
-        let held = self.keyspace.memory_bytes() + self.effects.memory_bytes();
+        let held = self.keyspace.memory_bytes()
+            + self.effects.memory_bytes()
+            + self.effects.notices.published_bytes();
         // At its end its effects become a frame. Long strings are not copied for that here, but they are at its replicas.
         let more = more + self.effects.rope().len();
         Want { held, more, maybe: 0, has_written: self.effects.count() > 0 }

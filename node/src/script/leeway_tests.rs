@@ -17,7 +17,8 @@ fn eval(bench: &mut Bench, source: &str) -> String {
     String::from_utf8_lossy(&bench.run(&[b"eval", source.as_bytes(), b"1", b"k"])).replace("\r\n", "|")
 }
 
-const GROWING: [&str; 10] = [
+const GROWING: [&str; 11] = [
+    "for i = 1, 2e4 do redis.call('publish', 'c', i) end",
     "local t, s = {}, '[' .. ('[],'):rep(1e3) .. '1]' for i = 1, 50 do t[i] = cjson.decode(s) end",
     r"local t, s = {}, '\220\4\0' .. ('\144'):rep(1024) for i = 1, 50 do t[i] = cmsgpack.unpack(s) end",
     "local t, s = {}, string.rep('v', 1e4) for i = 1, 200 do t[i] = s end struct.pack(('c0'):rep(200), unpack(t))",

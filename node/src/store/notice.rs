@@ -92,6 +92,9 @@ pub struct Notice {
     pub key: Name,
 }
 
+/// What a message takes beside its text: two allocations, and its place in a list that doubles, and the head of its request.
+const MESSAGE_BYTES: usize = 256;
+
 /// The events of one command, as far as they are wanted.
 #[derive(Default, Debug)]
 pub struct Notices {
@@ -103,6 +106,7 @@ pub struct Notices {
     is_all_touched: bool,
     /// What a script has published: channel and message.
     published: Vec<(Bytes, Bytes)>,
+    published_bytes: usize,
 }
 
 impl Notices {
@@ -142,6 +146,7 @@ impl Notices {
 
     /// Publishes a message together with what the command does.
     pub fn publish(&mut self, channel: &[u8], message: &[u8]) {
+        self.published_bytes += MESSAGE_BYTES + 2 * (channel.len() + message.len());
         self.published.push((Bytes::copy_from_slice(channel), Bytes::copy_from_slice(message)));
     }
 
@@ -152,9 +157,16 @@ impl Notices {
         !self.published.is_empty()
     }
 
+    /// What those messages take until they are delivered, with a copy for listeners or other nodes; bytes.
+    #[must_use]
+    pub fn published_bytes(&self) -> usize {
+        self.published_bytes
+    }
+
     /// Takes the messages that were published.
     #[must_use]
     pub fn take_published(&mut self) -> Vec<(Bytes, Bytes)> {
+        self.published_bytes = 0;
         std::mem::take(&mut self.published)
     }
 
@@ -204,6 +216,7 @@ impl Notices {
         self.touched.clear();
         self.is_all_touched = false;
         self.published.clear();
+        self.published_bytes = 0;
     }
 }
 
