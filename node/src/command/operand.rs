@@ -12,6 +12,8 @@ use crate::store::{SetRef, SortedSetRef, StringRef, Value, ValueRef};
 
 /// To gather a member takes as long as so many questions for one.
 const GATHERED_TIMES: usize = 4;
+/// To gather a packed set takes as long as so many searches through it.
+const GATHERED_SEARCHES: usize = 24;
 
 /// The value of one of the keys; members of a plain set have the score 1.
 #[derive(Clone, Copy)]
@@ -45,6 +47,11 @@ impl<'s> Operand<'s> {
             Self::Plain(set) => set.len(),
             Self::Sorted(set) => set.len(),
         }
+    }
+
+    /// Would so many questions take longer than putting it into a hash table, since each goes through all of it?
+    pub(super) fn is_slow_for(self, questions: usize) -> bool {
+        questions > GATHERED_SEARCHES && matches!(self, Self::Plain(set) if set.is_searched())
     }
 
     pub(super) fn score(self, member: &[u8]) -> Option<f64> {
@@ -103,8 +110,11 @@ pub(super) struct Subtrahends<'s> {
 impl<'s> Subtrahends<'s> {
     /// These, for so many `questions`.
     pub(super) fn new(sets: impl Iterator<Item = Operand<'s>>, questions: usize) -> Self {
-        let (small, large): (Vec<_>, _) = sets.partition(|set| set.len() * GATHERED_TIMES < questions);
-        let gathered = small.into_iter().flat_map(Operand::iter).map(|(member, _)| member).collect();
+        let (small, large): (Vec<_>, _) =
+            sets.partition(|set| set.len() * GATHERED_TIMES < questions || set.is_slow_for(questions));
+        let at_least = small.iter().map(|set| set.len()).max().unwrap_or(0);
+        let mut gathered = HashSet::with_capacity_and_hasher(at_least, RandomState::default());
+        gathered.extend(small.into_iter().flat_map(Operand::iter).map(|(member, _)| member));
         Self { gathered, large }
     }
 
@@ -127,6 +137,22 @@ mod tests {
         let many = [Operand::Plain(small.view()), Operand::None].repeat(1000);
         let subtrahends = Subtrahends::new(many.into_iter().chain([Operand::Plain(large.view())]), 100);
         assert_eq!((subtrahends.gathered.len(), subtrahends.large.len()), (3, 1));
+    }
+
+    #[test]
+    fn packed_sets_that_are_gathered_meet_those_of_other_forms() {
+        let words = |step: usize, count| String::from_iter((0..count).map(|at| format!(" {}", at * step)));
+        Bench::new().expect(&[
+            (&format!("sadd numbers{}", words(1, 40)), ":40|"),
+            (&format!("sadd packed x 03{}", words(2, 60)), ":62|"),
+            (&format!("sadd most x{}", words(1, 38)), ":39|"),
+            (&format!("sadd table x{}", words(9, 200)), ":201|"),
+            ("sinter table packed numbers", "*3|$1|0|$2|18|$2|36|"),
+            ("sintercard 2 packed most", ":20|"),
+            ("sintercard 3 packed most numbers", ":19|"),
+            ("sintercard 2 numbers most limit 30", ":30|"),
+            ("sdiff numbers most packed", "*1|$2|39|"),
+        ]);
     }
 
     #[test]

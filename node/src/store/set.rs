@@ -190,6 +190,12 @@ impl<'a> SetRef<'a> {
         }
     }
 
+    /// Is a member found by comparing it with one after the other? Such a set has 128 at most.
+    #[must_use]
+    pub fn is_searched(self) -> bool {
+        matches!(self.0, FormRef::Packed(_) | FormRef::Flat(_))
+    }
+
     /// Whether it is a member, however it is kept elsewhere.
     #[must_use]
     pub fn has(self, member: StringRef<'_>) -> bool {

@@ -147,8 +147,24 @@ fn intersection<'s>(sets: &[Option<SetRef<'s>>], limit: usize) -> Vec<StringRef<
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<SetRef<'_>>>>() else { return Vec::new() };
     sets.sort_by_key(|set| set.len());
     let Some((smallest, others)) = sets.split_first() else { return Vec::new() };
-    let members = smallest.iter().filter(|member| others.iter().all(|other| other.has(*member)));
-    members.take(limit).collect()
+    let is_slow = |set: &SetRef<'_>, questions| Operand::Plain(*set).is_slow_for(questions);
+    if !others.iter().any(|other| is_slow(other, smallest.len().min(limit))) {
+        let members = smallest.iter().filter(|member| others.iter().all(|other| other.has(*member)));
+        return members.take(limit).collect();
+    }
+    // They are no more than a packed set has.
+    let mut members: Vec<_> = smallest.iter().collect();
+    for other in others {
+        if is_slow(other, members.len()) {
+            let mut gathered = HashSet::with_capacity_and_hasher(other.len(), RandomState::default());
+            gathered.extend(other.iter().map(Identity::of));
+            members.retain(|member| gathered.contains(&Identity::of(*member)));
+        } else {
+            members.retain(|member| other.has(*member));
+        }
+    }
+    members.truncate(limit);
+    members
 }
 
 fn union<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
