@@ -107,9 +107,10 @@ pub fn geodist(call: &mut Call<'_>) {
     });
 }
 
-/// A distance, with four decimals.
+/// A distance, with four decimals; rounded as in Redis 7.2, after it was scaled.
 fn distance_text(distance: f64) -> CompactString {
-    format_compact!("{distance:.4}")
+    let scaled = (distance * 1e4).round_ties_even() as u64;
+    format_compact!("{}.{:04}", scaled / 10_000, scaled % 10_000)
 }
 
 /// A coordinate: 17 decimals, less the zeros at the end.

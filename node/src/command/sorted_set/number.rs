@@ -48,6 +48,18 @@ pub fn text(number: f64) -> CompactString {
     if number.fract() == 0.0 && number.abs() <= INTEGER_MAX {
         return (number as i64).to_compact_string();
     }
+    let shortest = number.to_compact_string();
+    let decimals = shortest.bytes().rev().take_while(u8::is_ascii_digit).count();
+    let is_plain = shortest[..shortest.len() - decimals].ends_with('.');
+    if is_plain && (decimals < 7 || (1e-3..1e4).contains(&number.abs())) {
+        shortest
+    } else {
+        laid_out(number)
+    }
+}
+
+/// The same in several times as long, also for one that may have an exponent.
+fn laid_out(number: f64) -> CompactString {
     let scientific = format_compact!("{:e}", number.abs());
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
@@ -135,6 +147,16 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(20_000))]
+
+        #[test]
+        fn fractions_are_laid_out_alike_in_both_ways(number in "-?[1-9]\\.[0-9]{0,14}e-?1?[0-9]") {
+            let number: f64 = number.parse().unwrap();
+            if number.fract() != 0.0 {
+                prop_assert_eq!(text(number), laid_out(number));
+            }
+        }
+
         #[test]
         fn texts_read_back(number: f64) {
             if !number.is_nan() {
