@@ -366,7 +366,7 @@ impl Connection {
                 .puts_writes_off()
                 .then(|| self.node.clients.intake.note_wait(input.len() / self.batch.len().max(1), done_at));
             let ticket = std::mem::take(&mut self.has_rested)
-                .then(|| self.node.rounds.join(self.batch.len(), input.len()));
+                .then(|| self.node.rounds.join_batch(&self.node, self.batch.len(), input.len()));
             // Boxed, or the task of each connection would take 3 KB more.
             deadline =
                 Box::pin(self.batch.finish_part(&self.node, input, deadline, self.node.portion())).await;

@@ -242,10 +242,10 @@ impl Node {
         (bytes > 0).then_some(Excess { bytes, limit })
     }
 
-    /// Do long values wait since too much is resident? That lasts for half a second at a time.
+    /// Do writes wait since too much is resident? That lasts for 0.5 to 1.5 s at a time.
     #[must_use]
     pub fn lacks_memory(&self) -> bool {
-        self.limit.swell.is_patient(self.clock().now())
+        self.limit.ration.is_on() || self.limit.swell.is_patient(|| self.clock().now())
     }
 
     /// Has a write waited for memory that is not there yet?

@@ -24,7 +24,7 @@ use korum_protocol::map::PartitionId;
 
 use super::relay::Relay;
 use super::talk::KEPT_BUFFER_BYTES;
-use super::throng::{Throng, Ticket};
+use super::throng::{Throng, Ticket, least_weight, weight};
 use super::{Connection, Due};
 use crate::dispatch::Batch;
 use crate::env::Tick;
@@ -119,8 +119,18 @@ impl Rounds {
     }
 
     /// As [`Throng::join`], at this worker.
-    pub(super) fn join(&self, commands: usize, bytes: usize) -> Ticket {
-        lock(&self.0[worker_number()].rung).throng.join(commands, bytes)
+    pub(super) fn join(&self, weight: usize) -> Ticket {
+        lock(&self.0[worker_number()].rung).throng.join(weight)
+    }
+
+    /// The same for a batch of so many commands and bytes of requests, which may wait for memory.
+    pub(super) fn join_batch(&self, node: &Node, commands: usize, bytes: usize) -> Ticket {
+        let least = if node.puts_writes_off() || node.lacks_memory() {
+            least_weight(node.clients.len(), self.0.len(), node.live.maxmemory())
+        } else {
+            0
+        };
+        self.join(weight(commands, bytes).max(least))
     }
 
     pub(super) fn leave(&self, ticket: &Ticket) {
@@ -298,7 +308,7 @@ impl Round {
                 self.take_back(chairs, now);
             }
             self.relay.board(node, &view, *seat, &connection.input, &connection.session);
-            let ticket = node.rounds.join(self.relay.noted(), connection.input.len());
+            let ticket = node.rounds.join(weight(self.relay.noted(), connection.input.len()));
             chairs[*seat].receive(member.connection, Awaits::Relay(ticket));
         }
         self.come = come;

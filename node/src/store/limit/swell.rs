@@ -60,8 +60,8 @@ impl Swell {
     }
 
     /// Do such writes still wait?
-    pub(super) fn is_patient(&self, now: Tick) -> bool {
-        self.is_felt() && now.since(Tick(self.since.load(Relaxed))) < PATIENCE
+    pub(super) fn is_patient(&self, now: impl FnOnce() -> Tick) -> bool {
+        self.is_felt() && now().since(Tick(self.since.load(Relaxed))) < PATIENCE
     }
 
     fn fits(&self, bytes: u64, limit: u64) -> bool {
