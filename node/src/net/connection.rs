@@ -107,6 +107,8 @@ enum Due {
     Read,
     /// See why it was woken.
     Look,
+    /// Wait until a long record of TLS may be read (`intake`).
+    Lobby,
     /// Read what else has come, and run it all.
     ReadOn,
     /// Run what has come.
@@ -201,6 +203,10 @@ impl Connection {
                     (self, due) = seat.sit(self).await;
                 }
                 Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
+                Due::Lobby => {
+                    Box::pin(self.pass_lobby()).await;
+                    due = if self.read().await? { Due::Run } else { Due::End };
+                }
                 Due::Look => due = self.look(),
                 Due::ReadOn | Due::Run if self.place.client.is_killed() => return Ok(()),
                 Due::ReadOn | Due::Run => {

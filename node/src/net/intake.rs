@@ -8,6 +8,7 @@
 //! A client that sends slowly loses its turn. A line that stands still, or in which most turns are lost, is given up. In
 //! both cases requests are read beside the budget. While much has been read that way, slow clients are waited for longer,
 //! and those that have lost their turn, or got none, stand in line once more, ahead of new ones.
+//! With TLS nothing can be read of a record but all of it, so behind a very long line long records wait unread, in the lobby.
 
 use std::future::ready;
 use std::ops::RangeInclusive;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use korum_protocol::limits::REQUEST_BYTES_MAX;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::env::Tick;
 use crate::store::allocator::SHORT_BYTES_MAX;
@@ -57,12 +58,18 @@ const PATIENCE_MIB: Duration = Duration::from_millis(100);
 const LONG_LINE: usize = 32;
 /// Enough for a command, a long key and the length of its value.
 const HEAD_BYTES: usize = 2 << 10;
+/// For each so many bytes of the memory limit one may stand in line before the lobby is used: 32 times what it holds with TLS.
+const LOBBY_LIMIT_BYTES: u64 = 32 * (48 << 10);
+/// How often the first in the lobby looks at the line.
+const LOBBY_LOOK: Duration = Duration::from_millis(1);
 
 /// The line of a node.
 #[derive(Debug)]
 pub struct Intake {
     /// Only one new request at a time waits for shares, so that those that return go ahead: they hold memory already.
     door: Semaphore,
+    /// The first in the lobby holds it.
+    lobby: Semaphore,
     shares: Arc<Semaphore>,
     /// For requests that are far longer than was guessed.
     extensions: Arc<Semaphore>,
@@ -107,6 +114,7 @@ impl Default for Intake {
         let line = |permits: u64| Arc::new(Semaphore::new(permits as usize));
         Self {
             door: Semaphore::new(1),
+            lobby: Semaphore::new(1),
             shares: line(SHARES),
             extensions: line(TURNS_MIN),
             waiting: Arc::default(),
@@ -146,7 +154,26 @@ impl Intake {
         if are_many(&self.waiting) || are_many(&self.middling) { HEAD_BYTES } else { usize::MAX }
     }
 
-    /// The same; what `entrance` gives is held until the turn begins.
+    /// Have long records to wait in the lobby, under a memory limit of so many bytes?
+    pub(super) fn is_full(&self, limit: u64) -> bool {
+        let count = Arc::strong_count(&self.waiting) + Arc::strong_count(&self.middling);
+        count > (2 * LONG_LINE).max((limit / LOBBY_LIMIT_BYTES) as usize)
+    }
+
+    /// Waits there. One gets in whenever the line gets on, since others may keep that full. Safe to drop.
+    pub(super) async fn pass_lobby(&self, limit: u64) {
+        let passed = async {
+            let _first = self.lobby.acquire().await?;
+            let before = self.tally.progress.load(Relaxed);
+            while self.is_full(limit) && self.tally.progress.load(Relaxed) <= before {
+                sleep(LOBBY_LOOK).await;
+            }
+            Ok(())
+        };
+        self.wait_in_line(passed, 0).await;
+    }
+
+    /// As [`Self::turn`]; what `entrance` gives is held until the turn begins.
     async fn turn_behind(&self, entrance: impl Future, bytes: usize, limit: u64) -> Turn {
         let wanted = (bytes as u64).saturating_mul(LIMIT_PART * SHARES).div_ceil(limit.max(1));
         let most = if wanted > SHARES { SHARES } else { SHARES / TURNS_MIN };
@@ -294,174 +321,4 @@ impl Turn {
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::time::sleep;
-
-    use super::*;
-
-    const LIMIT: u64 = 1024 * LIMIT_PART;
-
-    /// When requests get their turn, ms: each of so many bytes, and sent in so many ms. All run for so long then.
-    async fn begins(requests: impl IntoIterator<Item = (usize, u64)>, running_ms: u64) -> Vec<u128> {
-        let (intake, start) = (Arc::new(Intake::default()), Instant::now());
-        let request = |(bytes, sending_ms)| {
-            let intake = Arc::clone(&intake);
-            tokio::spawn(async move {
-                let mut turn = intake.turn(bytes, LIMIT).await;
-                let began = start.elapsed().as_millis();
-                turn.wait_for(sleep(Duration::from_millis(sending_ms))).await;
-                sleep(Duration::from_millis(running_ms)).await;
-                began
-            })
-        };
-        let mut begins = Vec::new();
-        for task in requests.into_iter().map(request).collect::<Vec<_>>() {
-            begins.push(task.await.expect("it ends"));
-        }
-        begins
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn as_many_as_fit_are_read_and_none_overtakes_however_long_the_line_is() {
-        let requests = [256, 256, 256, 1024, 1, 512, 512, 512].map(|bytes| (bytes, 10));
-        assert_eq!(begins(requests, 790).await, [0, 0, 0, 800, 800, 1600, 1600, 2400]);
-        assert_eq!(begins([1, 1100, 1].map(|bytes| (bytes, 10)), 790).await, [0, 800, 1600]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn who_sends_much_keeps_its_turn_for_as_long_as_it_is_quick() {
-        for (pause_ms, last_ms, is_kept) in [(20, 150, true), (40, 0, false), (0, 250, false)] {
-            let mut turn = Intake::default().turn(1 << 30, LIMIT).await;
-            for _ in 0..20 {
-                turn.wait_for(sleep(Duration::from_millis(pause_ms))).await;
-                turn.has_read(1 << 20);
-            }
-            turn.wait_for(sleep(Duration::from_millis(last_ms))).await;
-            assert_eq!(turn.is_kept(), is_kept);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn slow_senders_hold_nobody_up_for_long_also_with_quick_ones_among_them() {
-        let requests = (1..=400).map(|number| (512, if number % 20 == 0 { 1 } else { 60_000 }));
-        let begins = begins(requests, 0).await;
-        assert_eq!((&begins[..5], begins[399]), (&[0, 0, 50, 50, 100][..], 2000));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn requests_that_outgrow_their_turns_go_on_two_at_a_time_and_before_those_that_have_not_begun() {
-        let (intake, start) = (Arc::new(Intake::default()), Instant::now());
-        let tasks = [(); 6].map(|()| {
-            let intake = Arc::clone(&intake);
-            tokio::spawn(async move {
-                let mut turn = intake.turn(256, LIMIT).await;
-                let began = start.elapsed().as_millis();
-                intake.extend(&mut turn, 1024).await;
-                assert!(!turn.has_to_wait(usize::MAX));
-                sleep(Duration::from_millis(10)).await;
-                (began, start.elapsed().as_millis())
-            })
-        });
-        let mut times = Vec::new();
-        for task in tasks {
-            times.push(task.await.expect("it ends"));
-        }
-        assert_eq!(times, [(0, 10), (0, 10), (0, 20), (0, 20), (10, 30), (10, 30)]);
-    }
-
-    #[tokio::test]
-    async fn a_turn_is_outgrown_unless_it_is_the_largest_or_lost() {
-        let intake = Intake::default();
-        let (mut small, large) = (intake.turn(100, LIMIT).await, intake.turn(512, LIMIT).await);
-        assert!(!small.has_to_wait(200) && small.has_to_wait(300) && !large.has_to_wait(1 << 30));
-        small.give_way();
-        assert!(!small.has_to_wait(300));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn in_a_crowd_the_slow_are_waited_for_and_those_that_lost_their_turn_stand_in_line_once() {
-        let intake = Intake::default();
-        let pausing = async |pause_ms| {
-            let mut turn = intake.turn(512, LIMIT).await;
-            turn.has_read(2000);
-            turn.wait_for(sleep(Duration::from_millis(pause_ms))).await;
-            turn
-        };
-        let mut first = pausing(100).await;
-        assert!(!first.is_kept() && first.has_to_wait(512), "one that is long is a crowd");
-        assert!(pausing(1000).await.is_kept());
-        let behind_a_kept_one = pausing(100).await;
-        assert!(!behind_a_kept_one.is_kept());
-        let second = pausing(1100).await;
-        assert!(!second.is_kept() && first.has_to_wait(512));
-        intake.renew(&mut first, 512, LIMIT).await;
-        assert!(first.is_kept());
-        first.give_way();
-        assert!(!first.has_to_wait(512) && second.has_to_wait(512));
-        drop((first, second, behind_a_kept_one));
-        assert_eq!(intake.tally.beside.load(Relaxed), 0);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn those_that_gave_up_stand_in_line_once_more_when_very_much_is_read_beside_it() {
-        let intake = Intake::default();
-        let _stuck = intake.turn(2048, LIMIT).await;
-        let (mut first, mut second) = (intake.turn(512, LIMIT).await, intake.turn(512, LIMIT).await);
-        second.has_read((LIMIT / GIVEN_UP_PART) as usize);
-        assert!(!first.is_kept() && !first.has_to_wait(512));
-        second.has_read(1);
-        assert!(first.has_to_wait(512) && second.has_to_wait(512));
-        intake.renew(&mut first, 512, LIMIT).await;
-        assert!(!first.is_kept() && !first.has_to_wait(512), "it is read, though the line is still stuck");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn who_returns_goes_ahead_of_all_new_requests_but_the_first() {
-        let (intake, start) = (Arc::new(Intake::default()), Instant::now());
-        let mut lost = intake.turn(2048, LIMIT).await;
-        lost.give_way();
-        let _others = [(); 9].map(|()| {
-            let intake = Arc::clone(&intake);
-            tokio::spawn(async move {
-                let _turn = intake.turn(2048, LIMIT).await;
-                sleep(Duration::from_millis(10)).await;
-            })
-        });
-        sleep(Duration::from_millis(5)).await;
-        intake.renew(&mut lost, 2048, LIMIT).await;
-        assert_eq!((lost.is_kept(), start.elapsed().as_millis()), (true, 20));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn nor_do_commands_that_are_stuck() {
-        assert_eq!(begins([(512, 10); 5], 60_000).await, [0, 0, 2000, 2000, 2000]);
-        assert_eq!(begins([(30 << 20, 10); 2], 60_000).await, [0, 5000]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_line_gets_on_while_room_is_made_for_the_request_at_its_head() {
-        let intake = Intake::default();
-        let mut first = intake.turn(2048, LIMIT).await;
-        let read = async move {
-            for _ in 0..9 {
-                sleep(PATIENCE / 3).await;
-                first.has_waited();
-                first.wait_for(sleep(SENDING / 2)).await;
-            }
-            first.is_kept()
-        };
-        let (is_kept, second) = tokio::join!(read, intake.turn(2048, LIMIT));
-        assert!(is_kept && second.is_kept());
-    }
-
-    #[test]
-    fn middling_writes_are_held_back_only_while_many_have_lately_waited_for_memory() {
-        let (intake, now) = (Intake::default(), Tick(7));
-        let mut waits: Vec<_> = (1..LONG_LINE).map(|_| intake.note_wait(30_000, now)).collect();
-        waits.push(intake.note_wait(100, now));
-        assert!(!intake.holds_back(30_000, now) && intake.first_bytes() > HEAD_BYTES);
-        waits.push(intake.note_wait(30_000, now));
-        assert!(intake.holds_back(30_000, now) && intake.first_bytes() == HEAD_BYTES);
-        assert!(!intake.holds_back(3000, now) && !intake.holds_back(30_000, now + PATIENCE));
-    }
-}
+mod tests;

@@ -20,6 +20,8 @@ use crate::net::inflow::{Inflow, scratch_for};
 use crate::net::input::Shape;
 use crate::net::intake::{LIMIT_PART, LONG_REQUEST_BYTES, Turn};
 use crate::net::large::LARGE_REQUEST_BYTES;
+use crate::net::socket::Socket;
+use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::limit::{OUT_OF_MEMORY, Scratch};
 
 /// The answer to a request that is not run.
@@ -37,6 +39,25 @@ impl Connection {
             && self.node.live.maxmemory() > 0
             && self.session.authenticated
             && self.skipped.is_none()
+    }
+
+    /// Has what comes next to wait in the lobby? To be asked at rest.
+    #[inline]
+    pub(super) fn needs_lobby(&self) -> bool {
+        let Socket::Tls(stream) = &self.socket else { return false };
+        self.node.clients.intake.is_full(self.node.live.maxmemory())
+            && self.session.authenticated
+            && stream.get_ref().0.next_record().is_some_and(|bytes| bytes >= SHORT_BYTES_MAX)
+    }
+
+    /// Waits there, unless something else is to be done.
+    pub(super) async fn pass_lobby(&mut self) {
+        tokio::select! {
+            biased;
+            () = self.node.clients.intake.pass_lobby(self.node.live.maxmemory()) => {}
+            () = self.place.client.needed() => {}
+        }
+        self.place.client.heard(self.node.clock().now());
     }
 
     /// Only a head was read, since the line is long. Unless it is that of a long request, reads what else has come: a

@@ -132,6 +132,11 @@ impl Connection {
     /// Reads what has come to a connection that is at rest; if there is nothing, `bell` is woken when there is.
     #[inline]
     pub(super) fn poll_request(&mut self, bell: &Waker) -> Poll<Due> {
+        if self.needs_lobby() {
+            self.return_kit();
+            self.rise();
+            return Poll::Ready(Due::Lobby);
+        }
         let heard = self.poll_first_bytes(&mut Context::from_waker(bell));
         self.place.client.set_resting(heard.is_pending());
         heard.map(|heard| {

@@ -7,7 +7,7 @@
 use std::io::{self, ErrorKind, IoSlice, Write};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
@@ -50,6 +50,14 @@ impl Carrier {
 
     pub(in crate::net) fn socket(&self) -> Option<&TcpStream> {
         self.socket.as_ref()
+    }
+
+    /// The length of the record of data that the socket has next, bytes (RFC 8446, 5.2); `None` if there is none yet.
+    pub(in crate::net) fn next_record(&self) -> Option<usize> {
+        let (socket, mut head) = (self.socket.as_ref()?, [0; 5]);
+        let seen = pin!(socket.peek(&mut head)).poll(&mut Context::from_waker(Waker::noop()));
+        let (Poll::Ready(Ok(5)), [23, 3, 3, length @ ..]) = (seen, head) else { return None };
+        Some(u16::from_be_bytes(length).into())
     }
 
     /// Moves it to the runtime that this is called on.
