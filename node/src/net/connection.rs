@@ -107,7 +107,7 @@ enum Due {
     Read,
     /// See why it was woken.
     Look,
-    /// Wait until a long record of TLS may be read (`intake`).
+    /// Wait until there is a place in the line of long requests (`intake`).
     Lobby,
     /// Read what else has come, and run it all.
     ReadOn,

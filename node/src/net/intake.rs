@@ -8,7 +8,7 @@
 //! A client that sends slowly loses its turn. A line that stands still, or in which most turns are lost, is given up. In
 //! both cases requests are read beside the budget. While much has been read that way, slow clients are waited for longer,
 //! and those that have lost their turn, or got none, stand in line once more, ahead of new ones.
-//! With TLS nothing can be read of a record but all of it, so behind a very long line long records wait unread, in the lobby.
+//! Who stands in line holds some 6 KB, with TLS 40. Behind a very long one, requests wait wholly unread: in the lobby.
 
 use std::future::ready;
 use std::ops::RangeInclusive;
@@ -57,7 +57,7 @@ const PATIENCE_MIB: Duration = Duration::from_millis(100);
 /// While so many wait, no more of a new request is read than tells its length: they hold that until their turn.
 const LONG_LINE: usize = 32;
 /// Enough for a command, a long key and the length of its value.
-const HEAD_BYTES: usize = 2 << 10;
+pub(super) const HEAD_BYTES: usize = 2 << 10;
 /// For each so many bytes of the memory limit one may stand in line before the lobby is used: 32 times what it holds with TLS.
 const LOBBY_LIMIT_BYTES: u64 = 32 * (48 << 10);
 /// How often the first in the lobby looks at the line.
@@ -154,7 +154,7 @@ impl Intake {
         if are_many(&self.waiting) || are_many(&self.middling) { HEAD_BYTES } else { usize::MAX }
     }
 
-    /// Have long records to wait in the lobby, under a memory limit of so many bytes?
+    /// Have long requests to wait in the lobby, under a memory limit of so many bytes?
     pub(super) fn is_full(&self, limit: u64) -> bool {
         let count = Arc::strong_count(&self.waiting) + Arc::strong_count(&self.middling);
         count > (2 * LONG_LINE).max((limit / LOBBY_LIMIT_BYTES) as usize)

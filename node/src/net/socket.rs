@@ -5,7 +5,7 @@
 //! Not here: how TLS begins (`tls`), the door to the network (`env::transport`), on which both stand.
 
 use std::io::{self, IoSlice};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
 use korum_protocol::rope::Rope;
@@ -52,15 +52,24 @@ impl Socket {
 
     /// Returns when the other side has closed. What it has sent before that stays unread. Safe to cancel.
     pub async fn ended(&mut self) {
-        if !matches!(self.has_more().await, Ok(true)) {
-            return;
+        if matches!(self.has_more().await, Ok(true))
+            && let Some(stream) = self.tcp()
+        {
+            ended(stream).await;
         }
-        let stream = match &*self {
+    }
+
+    /// The first bytes that the system has for it, with TLS as they are encrypted. They stay there; it never waits.
+    pub fn peek<'a>(&self, room: &'a mut [u8]) -> &'a [u8] {
+        let seen =
+            self.tcp().map(|stream| pin!(stream.peek(room)).poll(&mut Context::from_waker(Waker::noop())));
+        if let Some(Poll::Ready(Ok(count))) = seen { &room[..count] } else { &[] }
+    }
+
+    fn tcp(&self) -> Option<&TcpStream> {
+        match self {
             Self::Plain(stream) => Some(stream),
             Self::Tls(stream) => stream.get_ref().0.socket(),
-        };
-        if let Some(stream) = stream {
-            ended(stream).await;
         }
     }
 

@@ -1,8 +1,13 @@
 //! Memory follows what is under way, and not the number of connections.
 
+use std::process::Command;
+
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::request;
 use korum_tests::harness::{alone, wait};
+
+use super::fill;
+use crate::certificates::Authority;
 
 /// Below the usual limit of open files.
 const CLIENTS: usize = 800;
@@ -78,4 +83,37 @@ fn those_that_stand_in_a_long_line_hold_only_the_heads_of_their_requests() {
         let held = list.split(' ').filter_map(|field| field.strip_prefix("qbuf=")?.parse().ok());
         held.filter(|bytes| (2000..3000).contains(bytes)).count() > WRITERS / 3
     });
+}
+
+/// The most that a full node has resident, in per cent of its limit, when all begin to write values of so many bytes.
+fn peak_of_writers(bytes: usize, with_tls: bool) -> u64 {
+    const LIMIT: u64 = 80 << 20;
+    let authority = Authority::new("ours");
+    let (files, own) = (
+        authority.flags(),
+        format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru --threads 1 --tls-auth-clients no"),
+    );
+    let cluster =
+        Cluster::start_with(1, &Vec::from_iter(own.split(' ').chain(files.iter().map(String::as_str))));
+    assert_eq!(fill(&mut cluster.client(0), "old", 80_000, &[]), []);
+    let port = if with_tls { cluster.nodes[0].tls[0] } else { cluster.nodes[0].client };
+    let mut load = Command::new(env!("CARGO_BIN_EXE_korum-load"));
+    load.args(format!("--nodes {port} --size {bytes} --connections {CLIENTS} --requests 4000").split(' '));
+    if with_tls {
+        load.arg("--tls").arg(authority.file("ca.crt"));
+    }
+    let told = String::from_utf8(load.output().expect("it runs").stdout).expect("text");
+    assert!(told.contains(r#""errors":0,"#), "{told}");
+    100 * cluster.figure("used_memory_rss_peak") / LIMIT
+}
+
+#[test]
+fn those_that_all_write_to_a_full_node_leave_their_requests_in_their_sockets() {
+    let _alone = alone();
+    for (bytes, with_tls) in [(4000, false), (70_000, true)] {
+        // A busy host adds to it now and then.
+        let peaks = (0..4).map(|_| peak_of_writers(bytes, with_tls)).inspect(|p| eprintln!("PEAK {p}"));
+        let missed: Vec<_> = peaks.take_while(|&peak| peak > 114).collect();
+        assert!(missed.len() < 4, "values of {bytes} bytes: {missed:?} %");
+    }
 }

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 
 use korum_protocol::command::{CommandId, CommandSpec};
-use korum_protocol::resp::request::Parsed;
+use korum_protocol::resp::request::{Parsed, RequestParser};
 use tokio::io::AsyncReadExt;
 
 use super::Connection;
@@ -18,9 +18,9 @@ use super::talk::{Heard, rest_until};
 use crate::net::front::{Write, scratch_of_transaction};
 use crate::net::inflow::{Inflow, scratch_for};
 use crate::net::input::Shape;
-use crate::net::intake::{LIMIT_PART, LONG_REQUEST_BYTES, Turn};
+use crate::net::intake::{HEAD_BYTES, LIMIT_PART, LONG_REQUEST_BYTES, Turn};
 use crate::net::large::LARGE_REQUEST_BYTES;
-use crate::net::socket::Socket;
+use crate::net::tls::carrier::record_bytes;
 use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::limit::{OUT_OF_MEMORY, Scratch};
 
@@ -44,10 +44,23 @@ impl Connection {
     /// Has what comes next to wait in the lobby? To be asked at rest.
     #[inline]
     pub(super) fn needs_lobby(&self) -> bool {
-        let Socket::Tls(stream) = &self.socket else { return false };
         self.node.clients.intake.is_full(self.node.live.maxmemory())
             && self.session.authenticated
-            && stream.get_ref().0.next_record().is_some_and(|bytes| bytes >= SHORT_BYTES_MAX)
+            && self.seems_long()
+    }
+
+    /// Would it stand in line, by what can be seen without reading it?
+    #[cold]
+    fn seems_long(&self) -> bool {
+        let (mut room, mut parser) = ([0; HEAD_BYTES], RequestParser::default());
+        let head = self.socket.peek(&mut room);
+        if self.socket.has_tls() {
+            return record_bytes(head).is_some_and(|bytes| bytes >= SHORT_BYTES_MAX);
+        }
+        let is_begun = matches!(parser.parse(head), Ok(Parsed::Incomplete));
+        let (bytes, now) = (parser.extent().0, self.node.clock().now());
+        let is_held_back = self.node.clients.intake.holds_back(bytes, now) && Write::named(head).is_some();
+        is_begun && (bytes > LONG_REQUEST_BYTES || is_held_back)
     }
 
     /// Waits there, unless something else is to be done.

@@ -7,7 +7,7 @@
 use std::io::{self, ErrorKind, IoSlice, Write};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
@@ -52,14 +52,6 @@ impl Carrier {
         self.socket.as_ref()
     }
 
-    /// The length of the record of data that the socket has next, bytes (RFC 8446, 5.2); `None` if there is none yet.
-    pub(in crate::net) fn next_record(&self) -> Option<usize> {
-        let (socket, mut head) = (self.socket.as_ref()?, [0; 5]);
-        let seen = pin!(socket.peek(&mut head)).poll(&mut Context::from_waker(Waker::noop()));
-        let (Poll::Ready(Ok(5)), [23, 3, 3, length @ ..]) = (seen, head) else { return None };
-        Some(u16::from_be_bytes(length).into())
-    }
-
     /// Moves it to the runtime that this is called on.
     pub(in crate::net) fn rebind(&mut self) -> io::Result<()> {
         let socket = self.socket.take().ok_or(ErrorKind::NotConnected)?;
@@ -76,6 +68,12 @@ impl Carrier {
         while session.wants_write() && session.write_tls(&mut AtOnce(self.open()?.get_mut()))? > 0 {}
         Ok(!session.wants_write())
     }
+}
+
+/// The length of the record of data that begins so, bytes (RFC 8446, 5.2).
+pub(in crate::net) fn record_bytes(head: &[u8]) -> Option<usize> {
+    let [23, 3, 3, length @ ..] = *head.first_chunk::<5>()? else { return None };
+    Some(u16::from_be_bytes(length).into())
 }
 
 /// Encrypts bytes and sends them without waiting; how many were taken. The session keeps what the system does not take,
