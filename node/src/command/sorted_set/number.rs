@@ -51,7 +51,9 @@ pub fn text(number: f64) -> CompactString {
     let shortest = number.to_compact_string();
     let decimals = shortest.bytes().rev().take_while(u8::is_ascii_digit).count();
     let is_plain = shortest[..shortest.len() - decimals].ends_with('.');
-    if is_plain && (decimals < 7 || (1e-3..1e4).contains(&number.abs())) {
+    // With one decimal more it is exact and ends in 5: that tie was rounded to an even digit, and Redis rounds it up.
+    let is_tie = (number * 2_f64.powi(decimals as i32)).fract().abs() == 0.5;
+    if is_plain && !is_tie && (decimals < 7 || (1e-3..1e4).contains(&number.abs())) {
         shortest
     } else {
         laid_out(number)
@@ -117,6 +119,8 @@ mod tests {
             (1e-7, "1e-7"),
             (5e-324, "5e-324"),
             (123456.789, "123456.789"),
+            (f64::from(82.87198_f32), "82.87197875976563"),
+            (1.7e15 + 0.25, "1700000000000000.3"),
             (f64::INFINITY, "inf"),
             (f64::NEG_INFINITY, "-inf"),
             (f64::MAX, "1.7976931348623157e+308"),
@@ -150,9 +154,10 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(20_000))]
 
         #[test]
-        fn fractions_are_laid_out_alike_in_both_ways(number in "-?[1-9]\\.[0-9]{0,14}e-?1?[0-9]") {
+        fn fractions_are_laid_out_alike_in_both_ways(number in "-?[1-9]\\.[0-9]{0,17}e-?1?[0-9]") {
             let number: f64 = number.parse().unwrap();
-            if number.fract() != 0.0 {
+            // Those that were narrower have few bits, so that many are ties.
+            for number in [number, f64::from(number as f32)].into_iter().filter(|it| it.fract() != 0.0) {
                 prop_assert_eq!(text(number), laid_out(number));
             }
         }
