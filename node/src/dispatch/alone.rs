@@ -249,7 +249,10 @@ pub(super) async fn agree<E: From<String>>(
             Err(error @ ProposeError::Unknown(_)) => {
                 // Mostly only the answer was lost, as when the leader has left.
                 let mut epochs = node.watch_view();
-                let shown = epochs.wait_for(|_| node.view().shows(&change));
+                let shown = epochs.wait_for(|&adopted| {
+                    let view = node.view();
+                    view.map.epoch <= adopted && view.shows(&change)
+                });
                 if tokio::time::timeout(SHOWN_WAIT, shown).await.is_ok_and(|shown| shown.is_ok()) {
                     return Ok(true);
                 }
