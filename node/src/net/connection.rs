@@ -7,7 +7,7 @@
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that waits for its next request holds no buffers (`kit`), and is not read while very many others wait for
-//! other nodes (`throng`).
+//! other nodes or for memory (`throng`).
 
 mod between;
 mod jam;

@@ -154,13 +154,19 @@ impl Intake {
         if are_many(&self.waiting) || are_many(&self.middling) { HEAD_BYTES } else { usize::MAX }
     }
 
-    /// Have long requests to wait in the lobby, under a memory limit of so many bytes?
-    pub(super) fn is_full(&self, limit: u64) -> bool {
+    /// Has a new long request to wait in the lobby, under a memory limit of so many bytes? A place that becomes free in the
+    /// line is for those who wait there already.
+    #[inline]
+    pub(super) fn uses_lobby(&self, limit: u64) -> bool {
+        self.lobby.available_permits() == 0 || self.is_full(limit)
+    }
+
+    fn is_full(&self, limit: u64) -> bool {
         let count = Arc::strong_count(&self.waiting) + Arc::strong_count(&self.middling);
         count > (2 * LONG_LINE).max((limit / LOBBY_LIMIT_BYTES) as usize)
     }
 
-    /// Waits there. One gets in whenever the line gets on, since others may keep that full. Safe to drop.
+    /// Waits in the lobby. One gets in whenever the line gets on, since others may keep that full. Safe to drop.
     pub(super) async fn pass_lobby(&self, limit: u64) {
         let passed = async {
             let _first = self.lobby.acquire().await?;

@@ -110,10 +110,10 @@ fn peak_of_writers(bytes: usize, with_tls: bool) -> u64 {
 #[test]
 fn those_that_all_write_to_a_full_node_leave_their_requests_in_their_sockets() {
     let _alone = alone();
-    for (bytes, with_tls) in [(4000, false), (70_000, true)] {
+    for (bytes, with_tls) in [(4000, false), (70_000, false), (70_000, true)] {
         // A busy host adds to it now and then.
-        let peaks = (0..4).map(|_| peak_of_writers(bytes, with_tls)).inspect(|p| eprintln!("PEAK {p}"));
+        let peaks = (0..4).map(|_| peak_of_writers(bytes, with_tls));
         let missed: Vec<_> = peaks.take_while(|&peak| peak > 114).collect();
-        assert!(missed.len() < 4, "values of {bytes} bytes: {missed:?} %");
+        assert!(missed.len() < 4, "values of {bytes} bytes, TLS: {with_tls}: {missed:?} %");
     }
 }

@@ -44,7 +44,7 @@ impl Connection {
     /// Has what comes next to wait in the lobby? To be asked at rest.
     #[inline]
     pub(super) fn needs_lobby(&self) -> bool {
-        self.node.clients.intake.is_full(self.node.live.maxmemory())
+        self.node.clients.intake.uses_lobby(self.node.live.maxmemory())
             && self.session.authenticated
             && self.seems_long()
     }

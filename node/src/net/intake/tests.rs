@@ -178,6 +178,18 @@ async fn one_leaves_the_lobby_for_each_turn_and_all_when_the_line_is_short_or_st
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn nobody_overtakes_those_in_the_lobby() {
+    let intake = Intake::default();
+    let line: Vec<_> = (0..100).map(|_| Arc::clone(&intake.waiting)).collect();
+    let newcomer = async {
+        drop(line);
+        assert!(intake.uses_lobby(LIMIT), "the line is empty, but the first has not looked yet");
+    };
+    tokio::join!(biased; intake.pass_lobby(LIMIT), newcomer);
+    assert!(!intake.uses_lobby(LIMIT));
+}
+
 #[test]
 fn middling_writes_are_held_back_only_while_many_have_lately_waited_for_memory() {
     let (intake, now) = (Intake::default(), Tick(7));
