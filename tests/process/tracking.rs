@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::wait;
 
 fn ask(connection: &mut Connection, words: &str) -> Reply {
@@ -102,6 +102,38 @@ fn a_client_is_spared_its_own_changes_at_all_nodes() {
         if kept == 0 { Ok(()) } else { Err(format!("{kept} are kept")) }
     });
     assert!(own.iter().all(|key| cache.kept.contains_key(key)), "{:?}", cache.kept);
+}
+
+#[test]
+fn rows_tell_caches_of_what_they_write_and_of_nothing_else() {
+    let _alone = alone();
+    let cluster = Cluster::start(3);
+    let names = |kind: &str| Vec::from_iter((0..60).map(|number| format!("{kind}:{number}")));
+    let (written, read) = (names("written"), names("read"));
+    let (mut cache, mut writer) = (Cache::new(cluster.client(0), ""), cluster.client(1));
+    keep_all(&mut cache, &read);
+    let in_turn = |(written, read)| [format!("SET {written} 1"), format!("GET {read}")];
+    let pairs = String::from_iter(written.iter().map(|key| format!(" {key} 2")));
+    let in_other_database = written.iter().map(|key| format!("SETEX {key} 99 3"));
+    for lines in [
+        Vec::from_iter(written.iter().zip(&read).flat_map(in_turn)),
+        vec![format!("MSET{pairs}")],
+        ["SELECT 1".to_owned()].into_iter().chain(in_other_database).collect(),
+    ] {
+        keep_all(&mut cache, &written);
+        writer.send(&Vec::from_iter(lines.iter().flat_map(|line| request(line)))).expect("sent");
+        assert!(lines.iter().all(|_| writer.reply().expect("a reply").error().is_none()));
+        wait::so("the cache hears of all writes", || {
+            cache.call("PING");
+            !written.iter().any(|key| cache.kept.contains_key(key))
+        });
+        assert_eq!(cache.kept.len(), read.len(), "{}", lines[0]);
+    }
+    let before = writer.figure("commands_in_rows");
+    wait::so("a write runs in a row", || {
+        assert!(written.iter().all(|key| ask(&mut writer, &format!("SET {key} 4")).is_ok()));
+        writer.figure("commands_in_rows") > before
+    });
 }
 
 #[test]

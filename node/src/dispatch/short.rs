@@ -24,6 +24,7 @@ use super::batch::Batch;
 use super::caller::Caller;
 use super::parts::{Operation, TaskRequest};
 use super::route::Port;
+use super::track;
 use crate::env::witness;
 use crate::executor::worker_number;
 use crate::node::Node;
@@ -89,14 +90,14 @@ impl Batch {
         is_free && caller.marks_access && !is_told
     }
 
-    /// May a string of so many bytes be written in a row, as far as others go? No client has to be told, and the copies have
-    /// room.
+    /// May a string of so many bytes be written in a row, as far as others go? It causes no event that is wanted, and
+    /// the copies have room.
     #[inline]
     pub(super) fn may_write(&self, node: &Node, id: PartitionId, bytes: usize, has_deadline: bool) -> bool {
         let wants = |class| self.effects.notices.wants(class);
         let is_told =
             wants(Classes::STRING) || wants(Classes::NEW) || has_deadline && wants(Classes::GENERIC);
-        !is_told && !node.clients.tracker.is_wanted() && node.room_on_copies(id, bytes) == Room::Enough
+        !is_told && node.room_on_copies(id, bytes) == Room::Enough
     }
 
     /// Runs requests that their client has the right to, or leaves them to the node that serves them, up to the first
@@ -162,6 +163,11 @@ impl Batch {
             count += 1;
             self.called(request.command, None);
         }
+        if written.is_some() {
+            let done = requests.iter().zip(&found).take(count + left);
+            let writes = done.filter(|((_, request), found)| request.value.is_some() && found.is_ok());
+            track::announce_row(node, writes.map(|((_, request), _)| request.key));
+        }
         drop(row);
         self.short += count;
         self.discard_garbage(node);
@@ -215,7 +221,8 @@ impl Batch {
         true
     }
 
-    /// A write of `value`, the same, but it writes no answer. Only where there is room.
+    /// A write of `value`, the same, but it writes no answer, and tells no cache ([`track::announce_row`]). Only where
+    /// there is room.
     #[inline(always)]
     pub(super) fn set(
         &mut self,
@@ -228,8 +235,8 @@ impl Batch {
     ) -> bool {
         let partition = &mut **held;
         let Role::Primary(primary) = &mut partition.role else { return false };
-        let is_unheeded = primary.waiting.is_empty() && !node.clients.tracker.is_wanted();
-        if !is_unheeded
+        if !primary.waiting.is_empty()
+            || self.last().caller.spared.is_some()
             || primary.admits(true) != Admission::Ready
             || !primary.has_credit(Balance::Good)
             || !partition.keyspace.databases.is_presumed_rightly(self.last().caller.database, place.key)

@@ -23,6 +23,7 @@ use super::parts::{Combine, Into, Task, TaskRequest, TaskState};
 use super::room::longest_answer;
 use super::route::NOT_SERVED;
 use super::short::{Places, fetch_route};
+use super::track;
 use crate::node::Node;
 use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::database::presumed;
@@ -127,8 +128,8 @@ impl Whole<'_> {
         if !may_run || batch.is_given_up() {
             return 0;
         }
-        let mut count = 0;
-        for (done, &key) in keys.iter().enumerate() {
+        let (mut count, mut done) = (0, keys.len());
+        for (at, &key) in keys.iter().enumerate() {
             if !self.is_here(key) {
                 self.postpone(batch, key);
                 continue;
@@ -146,12 +147,17 @@ impl Whole<'_> {
                 }
             });
             if !has_run {
-                return done;
+                done = at;
+                break;
             }
             count += 1;
             batch.effort += if is_write { WRITE } else { READ };
         }
-        keys.len()
+        if is_write {
+            let written = keys[..done].iter().filter(|key| self.is_here(**key));
+            track::announce_row(self.node, written.map(|key| &self.args[key.at]));
+        }
+        done
     }
 
     /// Are these pairs of an `MSET` one short write together, and is there room for those that this node serves?

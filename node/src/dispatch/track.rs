@@ -35,7 +35,6 @@ use crate::net::tracking::table::Bounds;
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::store::database::split;
-use crate::store::notice::Name;
 
 /// How often a node with such clients looks whether it still has its lease.
 const LOOK: Duration = Duration::from_millis(100);
@@ -159,27 +158,36 @@ pub fn after_transaction(node: &Node, were_unnoted: bool, session: &mut Session,
 pub fn announce(node: &Node, effects: &mut Effects, spared: Option<Spared>) {
     if effects.notices.has_touched() {
         effects.notices.take_touched(|keys| match keys {
-            Some(keys) => tell_keys(node, keys, spared),
+            Some(keys) => tell_keys(node, keys.iter().map(|key| split(key).1), spared),
             None => tell_everything(node),
         });
     }
 }
 
+/// The same for the keys that a row has written, by their names, while it still holds their partitions: the locks that all
+/// workers share are taken once for all of them, and each other node is told once. Nobody is spared.
+#[inline]
+pub(super) fn announce_row<'k>(node: &Node, names: impl Iterator<Item = &'k [u8]> + Clone) {
+    if node.clients.tracker.is_wanted() && names.clone().next().is_some() {
+        tell_keys(node, names, None);
+    }
+}
+
 #[cold]
-fn tell_keys(node: &Node, keys: &[Name], spared: Option<Spared>) {
-    let (tracker, names) = (&node.clients.tracker, || keys.iter().map(|key| split(key).1));
+fn tell_keys<'k>(node: &Node, names: impl Iterator<Item = &'k [u8]> + Clone, spared: Option<Spared>) {
+    let tracker = &node.clients.tracker;
     let own = spared.filter(|spared| spared.node.is_none()).map(|spared| spared.client);
-    tracker.changed(names(), own, &terms(node));
+    tracker.changed(names.clone(), own, &terms(node));
     for peer in tracker.interested() {
         Slate::default().lend(|told| {
             let writer = spared.filter(|spared| spared.node == Some(peer));
             let mut words = ReplyWriter::new(told.copied_mut(), ProtocolVersion::Resp2);
-            words.array(1 + usize::from(writer.is_some()) + keys.len());
+            words.array(1 + usize::from(writer.is_some()) + names.clone().count());
             words.bulk(if writer.is_some() { b"CHANGED" } else { b"INVALIDATE" });
             if let Some(writer) = writer {
                 words.bulk_integer(writer.client as i64);
             }
-            names().for_each(|name| words.bulk(name));
+            names.clone().for_each(|name| words.bulk(name));
             node.forwards().tell(peer, told);
         });
     }

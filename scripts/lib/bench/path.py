@@ -8,6 +8,7 @@ import itertools
 
 from bench import load, profile
 from bench.report import Report, median, ratio
+from resp import Connection
 
 DEPTHS = (1, 16, 100)
 TESTS = ("GET", "SET")
@@ -24,6 +25,7 @@ def add_arguments(parser):
     parser.add_argument("--depths", type=int, nargs="+", default=DEPTHS, metavar="P", help="requests under way on a connection")
     parser.add_argument("--profile", action="store_true", help="also where processor time goes; needs perf")
     parser.add_argument("--floor", action="store_true", help="also a server that stores nothing: what sockets cost")
+    parser.add_argument("--tracking", action="store_true", help="beside a client with CLIENT TRACKING, which has read nothing")
 
 
 def measure(server, test, depth, options, **more):
@@ -47,6 +49,10 @@ def run(bench, options):
     report = Report(options.json, bench.versions("theirs"))
     threaded = ["--io-threads", str(options.io_threads), "--io-threads-do-reads", "yes"]
     servers = [bench.redis(extra=threaded if options.io_threads > 1 else []), bench.korum(threads=options.workers)]
+    for server in servers if options.tracking else []:
+        cache = Connection(server.ports[0])
+        bench.ends.append(cache.close)
+        cache.call("CLIENT", "TRACKING", "ON")
     servers += [bench.floor()] if options.floor else []
     names = [server.name for server in servers]
     for server in servers:
