@@ -1,6 +1,7 @@
 //! A server that stores nothing: what sockets and the machine cost by themselves.
 //!
-//! For: comparing pauses and processor time of real servers with those of the machine.
+//! For: comparing pauses and processor time of real servers with those of the machine. One that has others behind it passes
+//! its requests on, and so shows what a forward costs.
 //! Not here: anything of Redis but `+OK` for a request of three parts or more, and nothing found for others.
 
 use std::collections::HashMap;
@@ -13,6 +14,11 @@ use mio::{Events, Interest, Poll, Token};
 
 const LISTENER: Token = Token(0);
 const READ_BYTES: usize = 64 << 10;
+/// The length of either reply.
+const REPLY_BYTES: usize = 5;
+
+/// Other floors, each with the requests that it is to answer next, and their number.
+struct Behind(Vec<(std::net::TcpStream, Vec<u8>, usize)>);
 
 struct Client {
     stream: TcpStream,
@@ -22,8 +28,9 @@ struct Client {
     out: Vec<u8>,
 }
 
-/// Serves until the process is ended.
-pub fn serve(port: u16) -> std::io::Result<()> {
+/// Serves until the process is ended. The floors at the ports `behind` it listen already.
+pub fn serve(port: u16, behind: &[u16]) -> std::io::Result<()> {
+    let mut behind = Behind::connect(behind)?;
     let mut poll = Poll::new()?;
     let mut listener = TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))?;
     poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
@@ -48,15 +55,47 @@ pub fn serve(port: u16) -> std::io::Result<()> {
                     );
                     next += 1;
                 }
-            } else if clients.get_mut(&event.token().0).is_some_and(|client| client.answer().is_err()) {
+            } else if clients
+                .get_mut(&event.token().0)
+                .is_some_and(|client| client.answer(&mut behind).is_err())
+            {
                 clients.remove(&event.token().0);
             }
         }
     }
 }
 
+impl Behind {
+    fn connect(ports: &[u16]) -> std::io::Result<Self> {
+        let connect = |&port| {
+            let stream = std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+            stream.set_nodelay(true).map(|()| (stream, Vec::new(), 0))
+        };
+        ports.iter().map(connect).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// They get requests in turn.
+    fn note(&mut self, request: &[u8]) {
+        if let Some((_, requests, count)) = self.0.iter_mut().min_by_key(|(.., count)| *count) {
+            requests.extend_from_slice(request);
+            *count += 1;
+        }
+    }
+
+    /// Sends to all, then waits for all. Other clients wait meanwhile, so this is for a light load.
+    fn ask(&mut self) -> std::io::Result<()> {
+        self.0.iter_mut().try_for_each(|(stream, requests, _)| stream.write_all(requests))?;
+        for (stream, buffer, count) in &mut self.0 {
+            buffer.resize(REPLY_BYTES * std::mem::take(count), 0);
+            stream.read_exact(buffer)?;
+            buffer.clear();
+        }
+        Ok(())
+    }
+}
+
 impl Client {
-    fn answer(&mut self) -> std::io::Result<()> {
+    fn answer(&mut self, behind: &mut Behind) -> std::io::Result<()> {
         loop {
             if self.filled == self.input.len() {
                 self.input.resize(self.filled + READ_BYTES, 0);
@@ -66,7 +105,7 @@ impl Client {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(count) => {
                     self.filled += count;
-                    self.take()?;
+                    self.take(behind)?;
                     if count < room {
                         return Ok(()); // more would wake us up again
                     }
@@ -78,15 +117,17 @@ impl Client {
     }
 
     /// Answers all complete requests.
-    fn take(&mut self) -> std::io::Result<()> {
+    fn take(&mut self, behind: &mut Behind) -> std::io::Result<()> {
         let mut at = 0;
         while let Parsed::Request { consumed } =
             self.parser.parse(&self.input[at..self.filled]).map_err(std::io::Error::other)?
         {
             let count = self.parser.args(&self.input[at..self.filled]).len();
             self.out.extend_from_slice(if count >= 3 { b"+OK\r\n" } else { b"$-1\r\n" });
+            behind.note(&self.input[at..at + consumed]);
             at += consumed;
         }
+        behind.ask()?;
         self.input.copy_within(at..self.filled, 0);
         self.filled -= at;
         self.write()

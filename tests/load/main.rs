@@ -22,7 +22,8 @@ use options::Options;
 fn main() -> ExitCode {
     let mut words = std::env::args().skip(1).peekable();
     let done = if words.peek().is_some_and(|word| word == "floor") {
-        options::port(words.nth(1)).and_then(|port| floor::serve(port).map_err(|error| error.to_string()))
+        options::floor(words.skip(1))
+            .and_then(|(port, behind)| floor::serve(port, &behind).map_err(|error| error.to_string()))
     } else {
         Options::parse(words).and_then(|options| drive::run(&options).map(|told| println!("{told}")))
     };

@@ -5,7 +5,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-const HELP: &str = "usage: korum-load --nodes PORT[,PORT...] [options] | korum-load floor PORT
+const HELP: &str =
+    "usage: korum-load --nodes PORT[,PORT...] [options] | korum-load floor PORT [PORT_BEHIND...]
   --nodes P,P       ports on 127.0.0.1 that are asked, connections shared out in turn
   --slots-of P,P    cluster port of each of them: where its slots are asked for with CLUSTER SLOTS
   --keys-of W       with --slots-of: `own` keys of the node that is asked, or `others`
@@ -182,9 +183,11 @@ impl Options {
     }
 }
 
-/// The port of a floor server.
-pub fn port(word: Option<String>) -> Result<u16, String> {
-    word.and_then(|word| word.parse().ok()).ok_or_else(|| HELP.to_owned())
+/// The port of a floor server, and those of the floors behind it.
+pub fn floor(words: impl Iterator<Item = String>) -> Result<(u16, Vec<u16>), String> {
+    let ports: Vec<u16> = words.map(|word| word.parse()).collect::<Result<_, _>>().map_err(|_| HELP)?;
+    let (port, behind) = ports.split_first().ok_or(HELP)?;
+    Ok((*port, behind.to_vec()))
 }
 
 fn ports(text: &str) -> Option<Vec<u16>> {

@@ -3,6 +3,7 @@
 All clusters run at the same time and are asked in turns, each key at its primary (Korum on its cluster ports).
 Processor time is that of all processes of a cluster: copies are paid for too.
 A forwarded request comes from a plain client that asks a node for keys of the others.
+Floors store nothing: behind one hop they stand for a forwarded GET or a direct SET with its copies, behind two for a forwarded SET.
 """
 
 import itertools
@@ -24,7 +25,7 @@ def add_arguments(parser):
     parser.add_argument("--depth", type=int, default=16, help="requests under way on a connection")
     parser.add_argument("--rate", type=int, default=20_000, help="requests per second where latency is compared")
     parser.add_argument("--profile", action="store_true", help="also where processor time goes; needs perf")
-    parser.add_argument("--floor", action="store_true", help="also three servers that store nothing: what sockets cost")
+    parser.add_argument("--floor", action="store_true", help="also servers that store nothing: what sockets and hops cost")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
 
 
@@ -37,7 +38,7 @@ def run(bench, options):
     if clusters:
         against_theirs(bench, options, report, server)
     if "forwards" in options.parts:
-        forwards(options, report, server)
+        forwards(bench, options, report, server)
     if options.profile:
         for title, where in (("direct", own(server)), ("forwarded, paced", {**others(server), "rate": options.rate})):
             rows = [profiled(server, test, options.depth, options, **where) for test in TESTS]
@@ -82,16 +83,24 @@ def against_theirs(bench, options, report, strong):
                  ["", "cpu µs", "ratio", "per second", "ratio", "p50 ms", "p99 ms", "p99.9 ms"], rows)
 
 
-def forwards(options, report, server):
+def forwards(bench, options, report, server):
     load.fill(server, options.keys, size=options.size, **own(server))
     ways = {"direct": own(server), "forwarded": others(server)}
-    rows = []
+    floors = [bench.floor(3)] if options.floor else []
+    while 0 < len(floors) < 3:
+        floors.append(bench.floor(3, behind=floors[-1].ports))
+    rows, least = [], []
     for test in TESTS:
-        full = {way: [] for way in ways}
-        paced = {way: [] for way in ways}
+        full, paced, bare = ({way: [] for way in ways} for _ in range(3))
+        floor_of = dict(zip(ways, floors[1:] if test == "SET" else floors))
         for _, (way, where) in itertools.product(range(options.rounds), ways.items()):
             full[way].append(measure(server, test, options.depth, options, **where))
             paced[way].append(measure(server, test, options.depth, options, rate=options.rate, **where))
+            if floors:
+                bare[way].append(measure(floor_of[way], test, options.depth, options, rate=options.rate))
+        if floors:
+            direct, forwarded = (median(one["p50_us"] for one in bare[way]) / 1000 for way in ways)
+            least.append([test, direct, forwarded, ratio(forwarded, direct)])
         base = None
         for way in ways:
             cpu, speed = (median(one[field] for one in full[way]) for field in ("cpu_us", "per_second"))
@@ -101,3 +110,5 @@ def forwards(options, report, server):
                          latency[0], ratio(latency[0], base[1]), latency[1], ratio(latency[1], base[2])])
     report.table(f"forwards: processor time at full load; latency at {options.rate:,} requests per second in rows of {options.depth}",
                  ["", "cpu µs", "ratio", "per second", "p50 ms", "ratio", "p99 ms", "ratio"], rows)
+    if floors:
+        report.table("the same hops through floors: p50, ms", ["", "direct", "forwarded", "ratio"], least)

@@ -79,7 +79,7 @@ def template(command, *arguments):
     return encode([command, "k" * 16, *arguments]).replace(b"k" * 16, b"key:%012d")
 
 
-def floor_command(port):
-    """The command line of a server that stores nothing."""
+def floor_command(port, behind=()):
+    """The command line of a server that stores nothing, and passes its requests on to those at the ports `behind` it."""
     Load.binary = Load.binary or build.load_binary(Load.release)
-    return [os.path.abspath(Load.binary), "floor", str(port)]
+    return [os.path.abspath(Load.binary), "floor", *map(str, [port, *behind])]

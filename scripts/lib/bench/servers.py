@@ -185,10 +185,11 @@ class Bench:
         one.cluster = cluster
         return one
 
-    def floor(self, count=1):
-        """Servers that store nothing."""
+    def floor(self, count=1, behind=()):
+        """Servers that store nothing. With as many ports `behind` them, each asks all of those but one, as a node its peers."""
         ports, directory = process.free_ports(count), self._path("floor")
-        one = Server("floor", ports, [self._spawn("floor", load.floor_command(port), directory) for port in ports])
+        commands = [load.floor_command(port, [*behind[:at], *behind[at + 1:]]) for at, port in enumerate(ports)]
+        one = Server("floor", ports, [self._spawn("floor", command, directory) for command in commands])
         wait_for_port(one, directory)
         return one
 

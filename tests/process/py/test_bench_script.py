@@ -108,7 +108,7 @@ class Runs(unittest.TestCase):
             return said, json.load(file)
 
     def test_path(self):
-        said, told = self.script("--rounds", 1, "--seconds", 0.1, "--keys", 1000)
+        said, told = self.script("--rounds", 1, "--seconds", 0.1, "--keys", 1000, "--tracking")
         self.assertEqual([table["title"].split(",")[0] for table in told["tables"]],
                          ["server processor time", "requests per second (more is better)", "latency"])
         self.assertEqual(len(told["tables"][0]["rows"]), 6)
@@ -166,7 +166,7 @@ class Runs(unittest.TestCase):
 
     def test_cluster(self):
         _, told = self.script("cluster", "--floor", "--rounds", 1, "--seconds", 0.2, "--keys", 2000, "--rate", 2000)
-        self.assertEqual([len(table["rows"]) for table in told["tables"]], [8, 4])
+        self.assertEqual([len(table["rows"]) for table in told["tables"]], [8, 4, 2])
 
     def test_rebalance(self):
         _, told = self.script("rebalance", "--rounds", 1, "--keys", 2000, "--before", 0.5, "--rate", 500, "--speeds", "full")
