@@ -51,7 +51,7 @@ pub fn text(number: f64) -> CompactString {
     let shortest = number.to_compact_string();
     let decimals = shortest.bytes().rev().take_while(u8::is_ascii_digit).count();
     let is_plain = shortest[..shortest.len() - decimals].ends_with('.');
-    // With one decimal more it is exact and ends in 5: that tie was rounded to an even digit, and Redis rounds it up.
+    // With one decimal more it is exact and ends in 5: that tie was rounded to even, Redis mostly rounds it up.
     let is_tie = (number * 2_f64.powi(decimals as i32)).fract().abs() == 0.5;
     if is_plain && !is_tie && (decimals < 7 || (1e-3..1e4).contains(&number.abs())) {
         shortest
