@@ -200,6 +200,11 @@ impl<'a> EntryRef<'a> {
         }
     }
 
+    /// Asks for how its value begins, if that is kept elsewhere.
+    pub(super) fn fetch_value(self) {
+        self.wide_number().inspect(|&number| self.wide.fetch_value(number));
+    }
+
     /// Whether it is the entry of this key.
     #[inline(always)]
     pub(super) fn is_of(self, key: &[u8]) -> bool {

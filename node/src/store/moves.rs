@@ -1,6 +1,6 @@
 //! Where entries have gone that were moved together.
 //!
-//! For: the new offset of each reference of an index, without a search: a full node asks for sixteen for each key that goes.
+//! For: the new offset of each reference of an index, without a search: a full node asks for eight for each key that goes.
 //! Not here: moving them (`arena`), when that is done (`segment`).
 
 use std::ops::Range;

@@ -83,7 +83,7 @@ mod tests {
             (0..1000).for_each(|rank| census.count_stranger(rank * seconds_apart));
             let rounds: Vec<_> = (0..1000).map(|rank| census.missed_rounds(rank * seconds_apart)).collect();
             assert!(rounds.is_sorted());
-            assert_eq!([rounds[0], rounds[280], rounds[530]], [0, 4, 8]);
+            assert_eq!([rounds[0], rounds[280], rounds[530]], [0, 2, 4]);
         }
     }
 }

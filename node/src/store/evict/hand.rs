@@ -24,8 +24,8 @@ use crate::store::segment::Segment;
 /// This part of a segment may be dead behind a visit.
 const DEAD_PART: usize = 64;
 /// The share of all keys that goes in a round, unless more is wanted. A smaller one tells ages more finely, and more
-/// keys are looked at for each that goes.
-pub const ROUND_SHARE: f64 = 1.0 / 16.0;
+/// keys are looked at for each that goes. Half of this one spares hardly a miss (`benches/hits.rs`).
+pub const ROUND_SHARE: f64 = 1.0 / 8.0;
 /// A segment loses so many times its share at most, and so many keys more: the threshold lags when all keys age alike.
 const OVER_SHARE: f64 = 2.0;
 /// So many times sooner or later at most a key goes for being larger or smaller than usual.
@@ -164,6 +164,8 @@ impl Hand {
                     bytes += entry.heap_bytes();
                     is_needed
                 })
+                // The allocator writes there when it is freed.
+                .inspect(|entry| entry.fetch_value())
                 .map(|entry| (SmallVec::<[u8; 32]>::from_slice(entry.key()), entry.heat()))
                 .collect();
             for (key, heat) in &victims {

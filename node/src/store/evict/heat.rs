@@ -17,9 +17,9 @@ const AGES: [u16; 1 << STEP_BITS] = [
     192, 256, 512, 1024,
 ];
 /// Each use lets a key stay for so many more lifetimes of one that was never used.
-const LIVES_PER_USE: f32 = 3.0;
+const LIVES_PER_USE: f32 = 4.5;
 /// From this age on a key that was never used cools ever faster: so a scan pushes out itself.
-const TRIAL_ROUNDS: f32 = 3.0;
+const TRIAL_ROUNDS: f32 = 1.25;
 
 /// Of each heat.
 static COLDNESS: [f32; 1 << u8::BITS] = {

@@ -142,9 +142,9 @@ impl Evictor {
             bytes_max: excess.max(CREDIT_MAX) as usize,
             now_ms: node.clock().wall_ms(),
         };
-        let (mut freed, mut looks) = (0, 0);
+        let (mut freed, mut looks, is_leased) = (0, 0, node.is_leased());
         while freed < excess && looks < LOOKS {
-            let (visit, bytes) = self.visit(node, &wish).unwrap_or_else(|skip| {
+            let (visit, bytes) = self.visit(node, &wish, is_leased).unwrap_or_else(|skip| {
                 match skip {
                     Skip::Nothing => self.hand.leave(),
                     Skip::NotNow => {
@@ -169,7 +169,7 @@ impl Evictor {
     }
 
     /// Makes room in the segment whose turn it is; also the bytes that are free now.
-    fn visit(&mut self, node: &Node, wish: &Wish) -> Result<(Visit, u64), Skip> {
+    fn visit(&mut self, node: &Node, wish: &Wish, is_leased: bool) -> Result<(Visit, u64), Skip> {
         let id = self.hand.partition(node.store().len());
         if id.is_multiple_of(AT_ONCE) && self.hand.is_at_start() {
             node.store().warm_fronts(id);
@@ -197,7 +197,7 @@ impl Evictor {
         }
         let is_stuck =
             |by: NodeId| primary.copies.iter().any(|copy| copy.node == by && copy.is_behind_brim());
-        if self.copied_by.is_some_and(is_stuck) || !node.is_leased() || !primary.ask_to_remove() {
+        if self.copied_by.is_some_and(is_stuck) || !is_leased || !primary.ask_to_remove() {
             return Err(Skip::NotNow);
         }
         if self.hand.resume() {
