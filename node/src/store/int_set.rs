@@ -115,6 +115,16 @@ impl<'a> IntSetRef<'a> {
 }
 
 impl IntSet {
+    /// Of integers that all differ, in any order.
+    #[must_use]
+    pub fn of_distinct(mut numbers: Vec<i64>) -> Self {
+        numbers.sort_unstable();
+        let width = numbers.iter().copied().map(width_of).max().unwrap_or(IntSetRef::EMPTY.width);
+        let mut bytes = Vec::with_capacity(width * numbers.len());
+        numbers.iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()[..width]));
+        Self { bytes, width }
+    }
+
     /// These integers, borrowed.
     #[must_use]
     pub fn as_ref(&self) -> IntSetRef<'_> {
@@ -180,6 +190,15 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
+        #[test]
+        fn one_that_is_made_at_once_is_as_one_that_has_grown(
+            numbers in proptest::collection::hash_set((any::<i64>(), 0..64u32).prop_map(|(number, shift)| number >> shift), 0..9),
+        ) {
+            let mut grown = IntSet::default();
+            numbers.iter().for_each(|&number| assert!(grown.insert(number)));
+            prop_assert_eq!(IntSet::of_distinct(numbers.into_iter().collect()), grown);
+        }
+
         #[test]
         fn it_behaves_like_an_ordered_set(
             steps in proptest::collection::vec((any::<bool>(), any::<i64>(), 0..64u32), 1..200),

@@ -1,17 +1,21 @@
 //! Sets: members, each once.
 //!
 //! For: the data of `SADD` and kin; integers in order, or packed while there are few, else a table.
-//! Not here: what a command means (`command::set`), bytes between nodes (`replication::effect`).
+//! Not here: reading one (`view`), what a command means (`command::set`), bytes between nodes (`replication::effect`).
 //!
 //! Members keep an order that follows from the changes alone: integers that of their size, others that in which they
 //! came; in a table the last one takes the place of one that is removed. So it is the same on all copies, which
 //! have it in the same form. Copies draw members by that order (`picks`): order and forms are part of the peer protocol.
 
-use super::collection::{Collection, Scan};
+mod view;
+
+use self::view::FormRef;
+pub use self::view::{SetRef, SmallSet};
+use super::collection::Collection;
 use super::gather::{Mover, Scattered};
-use super::int_set::{IntSet, IntSetRef};
+use super::int_set::IntSet;
 use super::integer;
-use super::item::{Item, OwnedItem};
+use super::item::Item;
 use super::member::Member;
 use super::members::Members;
 use super::packed::{Packed, PackedRef, fits_flat, fits_flat_again};
@@ -81,220 +85,6 @@ impl Default for Form {
     }
 }
 
-/// A set, borrowed: from its owner, or from the entry in which it lies.
-#[derive(Clone, Copy, Debug)]
-pub struct SetRef<'a>(FormRef<'a>);
-
-#[derive(Clone, Copy, Debug)]
-enum FormRef<'a> {
-    Integers(IntSetRef<'a>),
-    Packed(PackedRef<'a>),
-    Flat(PackedRef<'a>),
-    Table(&'a Table),
-}
-
-/// What a small set is.
-#[derive(Clone, Copy, Debug)]
-pub enum SmallSet<'a> {
-    /// Integers.
-    Integers(IntSetRef<'a>),
-    /// Member, member …
-    Packed(PackedRef<'a>),
-    /// The same of a table.
-    Flat(PackedRef<'a>),
-}
-
-impl SmallSet<'_> {
-    /// An owned copy, in the room of this buffer.
-    pub(super) fn copy_into(self, buffer: Vec<u8>) -> Set {
-        Set(match self {
-            Self::Integers(integers) => Form::Integers(integers.copy_into(buffer)),
-            Self::Packed(items) => Form::Packed(items.copy_into(buffer)),
-            Self::Flat(items) => Form::Flat(items.copy_into(buffer)),
-        })
-    }
-}
-
-impl<'a> From<SmallSet<'a>> for SetRef<'a> {
-    fn from(small: SmallSet<'a>) -> Self {
-        Self(match small {
-            SmallSet::Integers(integers) => FormRef::Integers(integers),
-            SmallSet::Packed(items) => FormRef::Packed(items),
-            SmallSet::Flat(items) => FormRef::Flat(items),
-        })
-    }
-}
-
-impl<'a> SetRef<'a> {
-    pub(super) fn is_shared(self) -> bool {
-        matches!(self.0, FormRef::Table(table) if table.members.is_shared())
-    }
-
-    /// What it is, if it is small.
-    #[must_use]
-    pub fn small(self) -> Option<SmallSet<'a>> {
-        match self.0 {
-            FormRef::Integers(integers) => Some(SmallSet::Integers(integers)),
-            FormRef::Packed(items) => Some(SmallSet::Packed(items)),
-            FormRef::Flat(items) => Some(SmallSet::Flat(items)),
-            FormRef::Table(_) => None,
-        }
-    }
-
-    /// An owned copy; what a table holds is shared until one of the two changes it.
-    #[must_use]
-    pub fn to_set(self) -> Set {
-        Set(match self.0 {
-            FormRef::Integers(integers) => Form::Integers(integers.to_int_set()),
-            FormRef::Packed(items) => Form::Packed(items.to_packed()),
-            FormRef::Flat(items) => Form::Flat(items.to_packed()),
-            FormRef::Table(table) => Form::Table(Box::new(table.clone())),
-        })
-    }
-
-    /// How it is kept, as a number for [`Set::in_form`].
-    #[must_use]
-    pub fn form(self) -> u8 {
-        match self.0 {
-            FormRef::Integers(_) => 0,
-            FormRef::Packed(_) => 1,
-            FormRef::Flat(_) | FormRef::Table(_) => 2,
-        }
-    }
-
-    /// Number of members.
-    #[must_use]
-    pub fn len(self) -> usize {
-        match self.0 {
-            FormRef::Integers(integers) => integers.len(),
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.len(),
-            FormRef::Table(table) => table.members.len(),
-        }
-    }
-
-    /// No members.
-    #[must_use]
-    pub fn is_empty(self) -> bool {
-        self.len() == 0
-    }
-
-    /// Whether it is a member.
-    #[must_use]
-    pub fn contains(self, member: &[u8]) -> bool {
-        match self.0 {
-            FormRef::Integers(integers) => {
-                integer::parse(member).is_some_and(|number| integers.contains(number))
-            }
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.position(member, 1).is_some(),
-            FormRef::Table(table) => table.members.find(member).is_some(),
-        }
-    }
-
-    /// Is a member found by comparing it with one after the other? Such a set has 128 at most.
-    #[must_use]
-    pub fn is_searched(self) -> bool {
-        matches!(self.0, FormRef::Packed(_) | FormRef::Flat(_))
-    }
-
-    /// Whether it is a member, however it is kept elsewhere.
-    #[must_use]
-    pub fn has(self, member: StringRef<'_>) -> bool {
-        match (self.0, member) {
-            (FormRef::Integers(integers), StringRef::Integer(number)) => integers.contains(number),
-            _ => self.contains(member.spelled(&mut [0; 20])),
-        }
-    }
-
-    /// The member with this index in the set's order.
-    #[must_use]
-    pub fn nth(self, index: usize) -> Option<StringRef<'a>> {
-        match self.0 {
-            FormRef::Integers(integers) => integers.get(index).map(StringRef::Integer),
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.get(index).map(StringRef::Bytes),
-            FormRef::Table(table) => table.members.get(index).map(|member| StringRef::Bytes(member)),
-        }
-    }
-
-    /// The same, to be kept; a long one is not copied.
-    #[must_use]
-    pub fn member_at(self, index: usize) -> Option<OwnedItem> {
-        self.table_item(index)
-            .map(OwnedItem::from)
-            .or_else(|| Some(Item::Plain(self.nth(index)?.spelled(&mut [0; 20])).into()))
-    }
-
-    /// The member of a table with this index, held if it is long.
-    #[must_use]
-    pub fn table_item(self, index: usize) -> Option<Item<'a>> {
-        match self.0 {
-            FormRef::Integers(_) | FormRef::Packed(_) => None,
-            FormRef::Flat(items) => items.get(index).map(Item::Plain),
-            FormRef::Table(table) => table.members.get(index).map(Member::item),
-        }
-    }
-
-    /// The index of a member of a table in the set's order.
-    #[must_use]
-    pub fn index_of(self, member: &[u8]) -> Option<usize> {
-        match self.0 {
-            FormRef::Integers(_) | FormRef::Packed(_) => None,
-            FormRef::Flat(items) => items.position(member, 1),
-            FormRef::Table(table) => table.members.find(member),
-        }
-    }
-
-    /// Whether it is a table, flat or not.
-    #[must_use]
-    pub fn is_table(self) -> bool {
-        matches!(self.0, FormRef::Flat(_) | FormRef::Table(_))
-    }
-
-    /// All members, in the set's order.
-    pub fn iter(self) -> impl Iterator<Item = StringRef<'a>> {
-        let (integers, packed, table) = match self.0 {
-            FormRef::Integers(integers) => (Some(integers.iter().map(StringRef::Integer)), None, None),
-            FormRef::Packed(packed) | FormRef::Flat(packed) => {
-                (None, Some(packed.iter().map(StringRef::Bytes)), None)
-            }
-            FormRef::Table(table) => {
-                (None, None, Some(table.members.iter().map(|member| StringRef::Bytes(member))))
-            }
-        };
-        let small = integers.into_iter().flatten().chain(packed.into_iter().flatten());
-        small.chain(table.into_iter().flatten())
-    }
-
-    /// The next members of a walk, by their indexes; see [`Scan::downwards`]. One that is no table is walked in one step.
-    #[must_use]
-    pub fn scan(self, cursor: u64, count: usize) -> Scan {
-        match self.0 {
-            FormRef::Integers(_) | FormRef::Packed(_) => Scan::whole(self.len()),
-            FormRef::Flat(_) | FormRef::Table(_) => Scan::downwards(self.len(), cursor, count),
-        }
-    }
-
-    /// Bytes of all members, or somewhat more.
-    #[must_use]
-    pub fn item_bytes(self) -> usize {
-        match self.0 {
-            // An integer is written in digits.
-            FormRef::Integers(integers) => 20 * integers.len(),
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.bytes().len(),
-            FormRef::Table(table) => table.texts.lengths,
-        }
-    }
-
-    /// What `OBJECT ENCODING` answers.
-    #[must_use]
-    pub fn encoding(self) -> &'static str {
-        match self.0 {
-            FormRef::Integers(_) => "intset",
-            FormRef::Packed(_) => "listpack",
-            FormRef::Flat(_) | FormRef::Table(_) => "hashtable",
-        }
-    }
-}
-
 impl Collection for Set {
     type Ref<'a> = SetRef<'a>;
 
@@ -339,14 +129,16 @@ impl Set {
 
     /// Of members that all differ, so that none has to be looked for among the others.
     pub fn of_distinct<'a>(members: impl IntoIterator<Item = StringRef<'a>>) -> Self {
-        let mut set = Self::default();
+        let (mut members, mut numbers) = (members.into_iter().peekable(), Vec::new());
+        while numbers.len() < INTEGERS_MAX
+            && let Some(&StringRef::Integer(number)) = members.peek()
+        {
+            numbers.push(number);
+            members.next();
+        }
+        let mut set = Self(Form::Integers(IntSet::of_distinct(numbers)));
         for member in members {
             match (&mut set.0, member) {
-                (Form::Integers(integers), StringRef::Integer(number))
-                    if integers.as_ref().len() < INTEGERS_MAX =>
-                {
-                    integers.insert(number);
-                }
                 (Form::Packed(packed), StringRef::Bytes(bytes)) if fits_packed(packed.len(), bytes) => {
                     packed.push(bytes)
                 }

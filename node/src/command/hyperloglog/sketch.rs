@@ -199,11 +199,12 @@ impl Registers {
     /// When a sparse one does not have as many registers as it should.
     pub fn absorb(&mut self, sketch: &[u8]) -> Result<(), Corrupted> {
         if is_dense(sketch) {
-            let packed = sketch[HEADER_BYTES..].as_chunks().0;
-            for (own, packed) in self.0.as_chunks_mut::<8>().0.iter_mut().zip(packed) {
-                let other = unpacked(packed);
-                *own = std::array::from_fn(|at| own[at].max(other[at]));
+            // In two steps, so that the second compares many registers with one instruction.
+            let mut others = [[0; 8]; REGISTERS / 8];
+            for (eight, packed) in others.iter_mut().zip(sketch[HEADER_BYTES..].as_chunks().0) {
+                *eight = unpacked(packed);
             }
+            self.0.iter_mut().zip(others.as_flattened()).for_each(|(own, other)| *own = *other.max(own));
             return Ok(());
         }
         let mut first = 0;
@@ -234,23 +235,31 @@ impl Registers {
         let mut dense = vec![0; DENSE_BYTES];
         dense[..HEADER_BYTES].copy_from_slice(&sketch[..HEADER_BYTES]);
         dense[4] = DENSE;
-        for (packed, &[a, b, c, d]) in
-            dense[HEADER_BYTES..].as_chunks_mut().0.iter_mut().zip(self.0.as_chunks().0)
-        {
-            *packed = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+        for (six, eight) in dense[HEADER_BYTES..].as_chunks_mut().0.iter_mut().zip(self.0.as_chunks().0) {
+            *six = packed(*eight);
         }
         dense
     }
 }
 
-/// The eight registers in six bytes of a dense sketch: halves are moved apart, then quarters, then eighths.
+/// The halves of eight registers, their quarters and their eighths: bits of each, and where the lower ones of all pairs stand.
+const PARTS: [(u32, u64); 3] = [(24, 0xff_ffff), (12, 0x0fff_0000_0fff), (6, 0x003f_003f_003f_003f)];
+
+/// The eight registers in six bytes of a dense sketch: their [`PARTS`] are moved apart.
 #[inline]
 fn unpacked(packed: &[u8; 6]) -> [u8; 8] {
     let mut bytes = [0; 8];
     bytes[..6].copy_from_slice(packed);
-    let steps = [(24, 0xff_ffff), (12, 0x0fff_0000_0fff), (6, 0x003f_003f_003f_003f)];
     let part = |word: u64, (bits, low): (u32, u64)| (word & low) | ((word & (low << bits)) << (bits / 3));
-    steps.into_iter().fold(u64::from_le_bytes(bytes), part).to_le_bytes()
+    PARTS.into_iter().fold(u64::from_le_bytes(bytes), part).to_le_bytes()
+}
+
+/// The reverse of [`unpacked`].
+#[inline]
+fn packed(registers: [u8; 8]) -> [u8; 6] {
+    let join = |word: u64, (bits, low): (u32, u64)| (word & low) | ((word >> (bits / 3)) & (low << bits));
+    let [bytes @ .., _, _] = PARTS.into_iter().rfold(u64::from_le_bytes(registers), join).to_le_bytes();
+    bytes
 }
 
 /// Neighbours are counted apart: most are alike, and each would wait for the sum of the one before it.
