@@ -17,8 +17,15 @@ const READ_BYTES: usize = 64 << 10;
 /// The length of either reply.
 const REPLY_BYTES: usize = 5;
 
-/// Other floors, each with the requests that it is to answer next, and their number.
-struct Behind(Vec<(std::net::TcpStream, Vec<u8>, usize)>);
+/// The floors to which requests are passed on.
+struct Behind(Vec<Hop>);
+
+struct Hop {
+    stream: std::net::TcpStream,
+    /// The requests that it is to answer next, and then its replies.
+    buffer: Vec<u8>,
+    requests: usize,
+}
 
 struct Client {
     stream: TcpStream,
@@ -69,24 +76,24 @@ impl Behind {
     fn connect(ports: &[u16]) -> std::io::Result<Self> {
         let connect = |&port| {
             let stream = std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-            stream.set_nodelay(true).map(|()| (stream, Vec::new(), 0))
+            stream.set_nodelay(true).map(|()| Hop { stream, buffer: Vec::new(), requests: 0 })
         };
         ports.iter().map(connect).collect::<Result<_, _>>().map(Self)
     }
 
     /// They get requests in turn.
     fn note(&mut self, request: &[u8]) {
-        if let Some((_, requests, count)) = self.0.iter_mut().min_by_key(|(.., count)| *count) {
-            requests.extend_from_slice(request);
-            *count += 1;
+        if let Some(hop) = self.0.iter_mut().min_by_key(|hop| hop.requests) {
+            hop.buffer.extend_from_slice(request);
+            hop.requests += 1;
         }
     }
 
     /// Sends to all, then waits for all. Other clients wait meanwhile, so this is for a light load.
     fn ask(&mut self) -> std::io::Result<()> {
-        self.0.iter_mut().try_for_each(|(stream, requests, _)| stream.write_all(requests))?;
-        for (stream, buffer, count) in &mut self.0 {
-            buffer.resize(REPLY_BYTES * std::mem::take(count), 0);
+        self.0.iter_mut().try_for_each(|hop| hop.stream.write_all(&hop.buffer))?;
+        for Hop { stream, buffer, requests } in &mut self.0 {
+            buffer.resize(REPLY_BYTES * std::mem::take(requests), 0);
             stream.read_exact(buffer)?;
             buffer.clear();
         }

@@ -87,7 +87,7 @@ def forwards(bench, options, report, server):
     load.fill(server, options.keys, size=options.size, **own(server))
     ways = {"direct": own(server), "forwarded": others(server)}
     floors = [bench.floor(3)] if options.floor else []
-    while 0 < len(floors) < 3:
+    for _hop in range(2 if floors else 0):  # that of a forward, and that to a replica
         floors.append(bench.floor(3, behind=floors[-1].ports))
     rows, least = [], []
     for test in TESTS:
