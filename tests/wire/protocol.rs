@@ -115,13 +115,13 @@ fn a_pipeline_is_answered_in_order() {
 fn a_row_of_reads_and_writes_is_answered_as_each_alone() {
     let server = Server::start();
     let long = vec![b'x'; 100_000];
-    let values: [&[u8]; 9] =
-        [b"", b"1", b"-7", b"007", b"text", b"a\r\nb", &long[..600], &long[..9999], &long];
+    let values: [&[u8]; 11] =
+        [b"", b"1", b"-7", b"007", b"text", b"a\r\nb", &long[..600], &long[..1000], &long[..7000], &long[..9999], &long];
     let keys: [&[u8]; 6] = [b"row", b"other", b"", b"\xffkey", b"{row}2", b"list"];
     let request = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect();
     let mut row: Vec<Vec<Vec<u8>>> = vec![request(&[b"RPUSH", b"list", b"item"])];
     for at in 0..200 {
-        let (key, value) = (keys[at % 6], values[at * 7 % 9]);
+        let (key, value) = (keys[at % 6], values[at * 7 % 11]);
         let is_read = at % 5 < 2 || at < 20;
         let read: &[u8] = if at % 7 < 2 { b"mget" } else { b"get" };
         row.push(if is_read { request(&[read, key]) } else { request(&[b"SET", key, value]) });
@@ -167,9 +167,10 @@ fn short_reads_and_short_writes_run_in_rows() {
         in_rows(&server) - before
     };
     // Now and then one finds its partition locked, and takes the fifteen behind it along the general way.
-    assert!(ran(b"SET", Some(999)) >= 16);
-    assert!(ran(b"GET", None) >= 16);
-    assert_eq!((ran(b"SET", Some(1025)), ran(b"GET", None)), (0, 0), "long strings run alone");
+    for length in [999, 3000] {
+        assert!(ran(b"SET", Some(length)) >= 16 && ran(b"GET", None) >= 16, "{length}");
+    }
+    assert_eq!((ran(b"SET", Some(7200)), ran(b"GET", None)), (0, 0), "long strings run alone");
 }
 
 #[test]

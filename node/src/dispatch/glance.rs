@@ -32,12 +32,14 @@ use crate::store::database::split;
 use crate::store::keyspace::{Place, Seen};
 use crate::store::partition::Partition;
 use crate::store::row::AT_ONCE;
-use crate::store::{Classes, HashPosition, SHORT_STRING_MAX, StringRef};
+use crate::store::{Classes, HashPosition, StringRef};
 
 /// Most keys of a glance: whole rows, whose values fit in a frame that is not cut.
 pub const KEYS_MAX: usize = 15 * AT_ONCE;
+/// Longest value that it tells, bytes.
+const VALUE_BYTES_MAX: usize = 1 << 10;
 /// Most bytes of its sights.
-const SIGHTS_BYTES_MAX: usize = KEYS_MAX * (size_of::<u16>() + SHORT_STRING_MAX);
+const SIGHTS_BYTES_MAX: usize = KEYS_MAX * (size_of::<u16>() + VALUE_BYTES_MAX);
 
 /// The version of the peer protocol from which on keys tell their database. Earlier nodes refuse such keys, and send those of
 /// database 0 as they are, however they begin.
@@ -46,7 +48,7 @@ const DATABASES_SINCE: u8 = 22;
 const NOTHING: u16 = u16::MAX;
 const REFUSED: u16 = u16::MAX - 1;
 
-const _: () = assert!(SHORT_STRING_MAX < REFUSED as usize && SIGHTS_BYTES_MAX < PIECE_BYTES);
+const _: () = assert!(VALUE_BYTES_MAX < REFUSED as usize && SIGHTS_BYTES_MAX < PIECE_BYTES);
 
 /// What a glance says of one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,7 +72,7 @@ impl<'a> Sight<'a> {
         }
     }
 
-    /// Appends it; a value has at most [`SHORT_STRING_MAX`] bytes.
+    /// Appends it; a value has at most [`VALUE_BYTES_MAX`] bytes.
     #[inline(always)]
     pub fn put(self, sights: &mut BytesMut) {
         match self {
@@ -201,7 +203,7 @@ impl Glancer {
                 Sight::Refused.put(sights);
                 continue;
             };
-            match partition.keyspace.read_short(place, now_ms) {
+            match partition.keyspace.read_short(place, VALUE_BYTES_MAX, now_ms) {
                 Seen::String(StringRef::Bytes(bytes) | StringRef::Raw(bytes)) => {
                     Sight::Value(bytes).put(sights)
                 }

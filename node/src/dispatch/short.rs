@@ -30,12 +30,13 @@ use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::credit::Balance;
 use crate::replication::primary::{Admission, Primary};
+use crate::store::allocator::{SHORT_BYTES_MAX, fitting};
 use crate::store::database::{presumed, split};
 use crate::store::keyspace::{Place, Seen, seconds};
 use crate::store::limit::Room;
 use crate::store::partition::Role;
 use crate::store::partitions::Held;
-use crate::store::row::AT_ONCE;
+use crate::store::row::{AT_ONCE, ROW_BYTES};
 use crate::store::{Classes, HashPosition, Keyspace, StringRef, ValueRef, near};
 
 /// Short requests that follow each other, each with its place in the batch's input.
@@ -111,21 +112,21 @@ impl Batch {
             let Ok(place) = *found else { continue };
             here.push(place);
             if let Some(value) = request.value {
-                let bytes = request.key.len() + value.len();
+                let bytes = request.key.len() + fitting(value.len());
                 *written.get_or_insert(0) += bytes;
                 if !self.may_write(node, place.0, bytes, request.ttl_ms.is_some()) {
                     return 0;
                 }
             }
         }
-        if requests.is_empty() || written.is_some_and(|bytes| node.room(bytes, 0) != Room::Enough) {
+        if requests.is_empty() || written.is_some_and(|bytes| node.room_for_row(bytes) != Room::Enough) {
             return 0;
         }
         let mut row = node.store().hold(&here, written.is_some());
         if self.is_given_up() {
             return 0;
         }
-        let (mut count, mut left) = (0, 0);
+        let (mut count, mut left, full) = (0, 0, self.out.len() + ROW_BYTES);
         let is_of_another = |id| view.row(id).primary.is_some_and(|primary| primary != node.id());
         for ((range, request), found) in requests.iter().zip(&found) {
             let (id, position) = match *found {
@@ -162,6 +163,9 @@ impl Batch {
             }
             count += 1;
             self.called(request.command, None);
+            if self.out.len() >= full {
+                break;
+            }
         }
         if written.is_some() {
             let done = requests.iter().zip(&found).take(count + left);
@@ -203,7 +207,7 @@ impl Batch {
         };
         let mut reply = ReplyWriter::holding(&mut self.out, caller.version);
         // What has expired is left to the general way, which waits where it cannot be removed.
-        let found = partition.keyspace.read_short(place, self.means.now_ms);
+        let found = partition.keyspace.read_short(place, SHORT_BYTES_MAX, self.means.now_ms);
         let is_found = matches!(found, Seen::String(_));
         match found {
             Seen::String(StringRef::Integer(number)) => reply.bulk_integer(number),

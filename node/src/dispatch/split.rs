@@ -29,7 +29,7 @@ use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::database::presumed;
 use crate::store::keyspace::Place;
 use crate::store::limit::Room;
-use crate::store::row::AT_ONCE;
+use crate::store::row::{AT_ONCE, ROW_BYTES};
 
 /// What a key takes that is read in a row, with its share of the parsing.
 const READ: Duration = Duration::from_nanos(400);
@@ -128,7 +128,7 @@ impl Whole<'_> {
         if !may_run || batch.is_given_up() {
             return 0;
         }
-        let (mut count, mut done) = (0, keys.len());
+        let (mut count, mut done, full) = (0, keys.len(), batch.out.len() + ROW_BYTES);
         for (at, &key) in keys.iter().enumerate() {
             if !self.is_here(key) {
                 self.postpone(batch, key);
@@ -139,7 +139,7 @@ impl Whole<'_> {
                 key: presumed(self.caller.database, &self.args[key.at], &mut spare),
                 position: places[count].1,
             };
-            let has_run = row.partition(count).is_some_and(|held| {
+            let has_run = row.partition(count).filter(|_| batch.out.len() < full).is_some_and(|held| {
                 if is_write {
                     batch.set(self.node, held, key.partition, place, &self.args[key.at + 1], None)
                 } else {

@@ -19,7 +19,8 @@ use crate::dispatch::plain::is_plain;
 use crate::dispatch::short::{Requests, fetch_route};
 use crate::node::Node;
 use crate::store::HashPosition;
-use crate::store::row::AT_ONCE;
+use crate::store::allocator::SHORT_BYTES_MAX;
+use crate::store::row::{AT_ONCE, ROW_BYTES};
 
 /// Longest request that is parsed ahead, bytes: of longer ones a read brings no row.
 const SHORT_BYTES: usize = 16 << 10;
@@ -28,13 +29,18 @@ const SHORT_ARGUMENTS: usize = 64;
 /// Fewer requests than these are not worth a look at what they will touch.
 pub(super) const WORTH_IT: usize = 4;
 
+// A row of the longest strings is worth it.
+const _: () = assert!(ROW_BYTES > (WORTH_IT - 1) * SHORT_BYTES_MAX);
+
 /// Makes `requests` the short ones that stand at `start`, at most so many: a row that is worth it, or all that has come.
 /// None if it is neither. (Returning them would copy the room of a whole row.)
 pub(super) fn short_requests<'a>(input: &'a [u8], start: usize, most: usize, requests: &mut Requests<'a>) {
     let mut at = start;
     requests.clear();
     while requests.len() < most.min(AT_ONCE)
+        && at - start < ROW_BYTES
         && let Some(request) = Short::read(&input[at..])
+        && request.consumed <= SHORT_BYTES_MAX
     {
         requests.push((at..at + request.consumed, request));
         at += request.consumed;
@@ -252,6 +258,17 @@ mod tests {
         };
         assert_eq!([count(0, set), count(5, set)], [9, 14]);
         assert_eq!([0, WORTH_IT - 1, 5].map(|reads| count(reads, "PING\r\n")), [0, 0, 5]);
+    }
+
+    #[test]
+    fn a_short_row_has_no_value_that_may_have_to_wait_and_few_that_are_nearly_so_long() {
+        let count = |length: usize| {
+            let set = format!("*3\r\n$3\r\nSET\r\n$1\r\na\r\n${length}\r\n{}\r\n", "x".repeat(length));
+            let (input, mut requests) = (set.repeat(AT_ONCE), Requests::new());
+            short_requests(input.as_bytes(), 0, AT_ONCE, &mut requests);
+            requests.len()
+        };
+        assert_eq!([2000, 4000, 7000, SHORT_BYTES_MAX].map(count), [AT_ONCE, 9, 5, 0]);
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub struct Place<'k> {
 
 /// What a look for a short string has found.
 pub enum Seen<'a> {
-    /// One, of at most 1 KiB (`segment::SHORT_STRING_MAX`).
+    /// One.
     String(StringRef<'a>),
     /// No entry.
     Nothing,
@@ -263,10 +263,11 @@ impl Keyspace {
         Some(self.table.touch(slot, seconds(now_ms)))
     }
 
-    /// As [`Self::read`], for a short string.
+    /// As [`Self::read`], for a string of at most the `longest` bytes, which are more than lie in an entry.
     #[inline]
-    pub fn read_short(&mut self, place: Place<'_>, now_ms: u64) -> Seen<'_> {
-        self.table.read_short(place.position, place.key, now_ms)
+    pub fn read_short(&mut self, place: Place<'_>, longest: usize, now_ms: u64) -> Seen<'_> {
+        debug_assert!(longest >= PACKED_BYTES_MAX);
+        self.table.read_short(place.position, place.key, longest, now_ms)
     }
 
     /// Changes the living value of `place` in place.

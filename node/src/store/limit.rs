@@ -305,12 +305,22 @@ impl Node {
     /// any partition's lock. So many of the bytes are `resident` already, in a buffer that is no client's.
     #[inline]
     pub fn room(&self, bytes: usize, resident: usize) -> Room {
-        if self.live.maxmemory() == 0 { Room::Enough } else { self.limited_room(bytes, resident) }
+        if self.live.maxmemory() == 0 {
+            Room::Enough
+        } else {
+            self.limited_room(bytes, resident, bytes <= SHORT_BYTES_MAX)
+        }
     }
 
-    fn limited_room(&self, bytes: usize, resident: usize) -> Room {
+    /// The same for several writes that bring so many bytes together, and none of them a long value.
+    #[inline]
+    pub fn room_for_row(&self, bytes: usize) -> Room {
+        if self.live.maxmemory() == 0 { Room::Enough } else { self.limited_room(bytes, 0, true) }
+    }
+
+    fn limited_room(&self, bytes: usize, resident: usize, is_short: bool) -> Room {
         let (excess, policy) = (self.excess(bytes), self.policy());
-        if bytes <= SHORT_BYTES_MAX && policy.is_some() && !self.takes_ration(bytes) {
+        if is_short && policy.is_some() && !self.takes_ration(bytes) {
             return Room::Later;
         }
         let room = match (excess, policy) {
@@ -324,7 +334,7 @@ impl Node {
         if room != Room::Enough {
             return room;
         }
-        if self.limit.swell.holds_up(bytes, resident, limit, || self.clock().now()) {
+        if !is_short && self.limit.swell.holds_up(bytes, resident, limit, || self.clock().now()) {
             return Room::Later;
         }
         self.limit.here.let_in(self, policy, bytes, excess.is_some());

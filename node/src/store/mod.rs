@@ -91,7 +91,6 @@ pub use partitions::Store;
 pub use position::{HashPosition, HashRange};
 pub use scan::Scanned;
 pub use score::Score;
-pub use segment::SHORT_STRING_MAX;
 pub use set::{Set, SetChange, SetRef};
 pub use sorted_set::{SortedSet, SortedSetChange, SortedSetRef};
 pub use source::Source;

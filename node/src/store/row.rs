@@ -19,6 +19,8 @@ use super::segment::Segment;
 /// Commands of a row: as many accesses as a core has under way at a time, and few enough that nobody waits long for one
 /// of their locks (a few microseconds).
 pub const AT_ONCE: usize = 16;
+/// A row ends when it has copied so many bytes, for the same reason.
+pub const ROW_BYTES: usize = 32 << 10;
 /// What is asked for of each allocation of a segment ahead of a pass, bytes: all, where it has a few keys.
 const FRONT_BYTES: usize = 256;
 

@@ -40,9 +40,6 @@ pub(super) const DEPTH_MAX: u32 = 20;
 /// An arena that has grown so far because its segment cannot be split takes no more values, bytes: they are kept beside
 /// it, so that it has room for a hundred million entries.
 const PACKED_ARENA_MAX: usize = 1 << 29;
-/// Longest string that is read as a short one, bytes: up to sixteen are copied while the locks of a whole row (`row`) are
-/// held, and others wait for any of them.
-pub const SHORT_STRING_MAX: usize = 1 << 10;
 /// What is asked for of an entry, bytes: a key of 16 bytes with a value of 64 takes 87.
 const FETCHED_BYTES: usize = 88;
 
@@ -219,9 +216,10 @@ impl Segment {
         })
     }
 
-    /// The string of `key`, with its access marked and counted as a use, if it is short and nothing about it is due.
+    /// The string of `key`, with its access marked and counted as a use, if nothing about it is due, and it lies in
+    /// its entry or has at most the `longest` bytes.
     #[inline]
-    pub(super) fn read_short(&mut self, hash: u64, key: &[u8], now_ms: u64) -> Seen<'_> {
+    pub(super) fn read_short(&mut self, hash: u64, key: &[u8], longest: usize, now_ms: u64) -> Seen<'_> {
         let Some(place) = self.find(hash, key) else { return Seen::Nothing };
         let offset = self.reference(place).offset();
         let entry = self.at(offset);
@@ -230,7 +228,7 @@ impl Segment {
             entry::touch(entry, seconds(now_ms));
             return Seen::String(StringRef::Bytes(&entry[string]));
         }
-        let is_short = matches!(entry.value(), ValueRef::String(string) if string.len() <= SHORT_STRING_MAX);
+        let is_short = matches!(entry.value(), ValueRef::String(string) if string.len() <= longest);
         if !is_short || entry.is_expired(now_ms) {
             return Seen::Other;
         }

@@ -58,14 +58,14 @@ impl<'a> Short<'a> {
         let (key, rest) = string(rest)?;
         let (value, ttl_ms, rest) = match head[1] {
             b'2' => (None, None, rest),
-            b'3' => string(rest).map(|(value, rest)| (Some(value), None, rest))?,
+            b'3' => value(rest).map(|(value, rest)| (Some(value), None, rest))?,
             b'4' => {
                 let (ttl_ms, rest) = ttl(if command == CommandId::SetEx { 1000 } else { 1 }, rest)?;
-                let (value, rest) = string(rest)?;
+                let (value, rest) = value(rest)?;
                 (Some(value), Some(ttl_ms), rest)
             }
             _ => {
-                let (value, rest) = string(rest)?;
+                let (value, rest) = value(rest)?;
                 let option = rest.strip_prefix(b"$2\r\n")?;
                 let (ttl_ms, rest) = match word(b"ex", option) {
                     Some(rest) => ttl(1000, rest)?,
@@ -92,8 +92,17 @@ fn ttl(unit_ms: u64, buffer: &[u8]) -> Option<(NonZeroU64, &[u8])> {
     Some((NonZeroU64::new(count * unit_ms)?, rest))
 }
 
-/// The bulk string of under a thousand bytes that `buffer` begins with, and what stands behind it. Short requests run
-/// together, so each waits for the bytes of all: those with longer strings run alone.
+/// The same as [`string`], of under ten thousand bytes.
+#[inline(always)]
+fn value(buffer: &[u8]) -> Option<(&[u8], &[u8])> {
+    string(buffer).or_else(|| {
+        let ([b'$', digits @ .., b'\r', b'\n'], rest) = buffer.split_first_chunk::<7>()? else { return None };
+        let (bytes, rest) = rest.split_at_checked(usize::try_from(integer(digits)?).ok()?)?;
+        Some((bytes, rest.strip_prefix(b"\r\n")?))
+    })
+}
+
+/// The bulk string of under a thousand bytes that `buffer` begins with, and what stands behind it.
 #[inline(always)]
 pub(super) fn string(buffer: &[u8]) -> Option<(&[u8], &[u8])> {
     let digit = |byte: u8| usize::from(byte - b'0');
@@ -199,7 +208,17 @@ mod tests {
             encode_request(&[&b"SET"[..], b"k", &value], &mut out);
             out
         };
-        assert_eq!(Short::read(&request(999)).and_then(|it| it.value).map(<[u8]>::len), Some(999));
-        assert_eq!(Short::read(&request(1000)), None);
+        for length in [999, 1000, 9999] {
+            let whole = request(length);
+            assert_eq!(Short::read(&whole).and_then(|it| it.value).map(<[u8]>::len), Some(length));
+            assert!((0..whole.len()).all(|end| Short::read(&whole[..end]).is_none()));
+        }
+        assert_eq!(Short::read(&request(10_000)), None);
+        for head in ["0003", "+003", "-003", "   3"] {
+            assert_eq!(
+                Short::read(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${head}\r\nabc\r\n").as_bytes()),
+                None
+            );
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::env::Tick;
-use crate::store::allocator::{SHORT_BYTES_MAX, long_bytes};
+use crate::store::allocator::long_bytes;
 
 /// By this part of the limit more may be resident.
 const OVER_PART: u64 = 24;
@@ -76,7 +76,7 @@ impl Swell {
         }
     }
 
-    /// Has a write of so many bytes to wait? So many of them are `resident` now, and will not be while it waits.
+    /// Has a long write of so many bytes to wait? So many of them are `resident` now, and will not be while it waits.
     pub(super) fn holds_up(
         &self,
         bytes: usize,
@@ -85,9 +85,6 @@ impl Swell {
         now: impl FnOnce() -> Tick,
     ) -> bool {
         let bytes = bytes as u64;
-        if bytes <= SHORT_BYTES_MAX as u64 {
-            return false;
-        }
         if self.fits(bytes.saturating_sub(resident as u64), limit) {
             self.end_if_over(limit);
             return false;
@@ -120,7 +117,7 @@ mod tests {
         assert!(!holds_up(long, Duration::ZERO) && !swell.is_felt());
         swell.note(2 * limit, limit, start);
         assert!(holds_up(long, Duration::ZERO) && holds_up(long, PATIENCE / 2));
-        assert!(!holds_up(SHORT_BYTES_MAX, PATIENCE / 2) && swell.is_felt());
+        assert!(swell.is_felt());
         assert!(!holds_up(long, PATIENCE) && !holds_up(long, 9 * PATIENCE), "it is something else");
         swell.note(limit, limit, start + 10 * PATIENCE);
         swell.note(2 * limit, limit, start + 11 * PATIENCE);

@@ -422,13 +422,17 @@ fn a_short_string_is_read_at_once_and_nothing_else_is() {
         &Source::none(),
         &mut Garbage::default(),
     );
-    let mut read = |key: &[u8], now_ms| match keyspace.read_short(keyspace.place(key), now_ms) {
+    for (key, length) in [(&b"longest"[..], 2000), (b"longer", 2001)] {
+        keyspace.put(keyspace.place(key), ValueRef::string(&vec![0; length]), None, &mut Garbage::default());
+    }
+    let mut read = |key: &[u8], now_ms| match keyspace.read_short(keyspace.place(key), 2000, now_ms) {
         Seen::String(_) => "string",
         Seen::Nothing => "nothing",
         Seen::Other => "other",
     };
     assert_eq!([read(b"key:3", 3), read(b"key:3", 4), read(b"key:1", 4)], ["string", "other", "string"]);
     assert_eq!([read(b"list", 0), read(b"none", 0)], ["other", "nothing"]);
+    assert_eq!([read(b"longest", 0), read(b"longer", 0)], ["string", "other"]);
     assert!(keyspace.contains(b"key:3"), "what is due stays for whoever records its end");
 }
 
