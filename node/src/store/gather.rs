@@ -16,13 +16,18 @@ pub use self::mover::{Mover, Scattered};
 use super::allocator;
 use super::limit::again::Again;
 use super::partition::Partition;
+use super::partitions::Held;
 use super::value::{StringValue, Value};
 use crate::admin::status::is_moving;
+use crate::executor::let_others_go_first;
 use crate::node::Node;
 
-/// Items and allocations looked at under one lock: some hundred microseconds.
+/// Items and allocations looked at in one step: up to a millisecond.
 const LOOKS: usize = 6144;
-/// Pause behind each lock, in which others have the processor, unless memory is short and much is wasted, or a write waits.
+/// Far from a limit a step is made in so many pieces: a worker that wakes meanwhile may have to wait for this processor.
+/// New maps and clients wait for one slice of the scheduler at most.
+const PIECES: usize = 6;
+/// Pause behind each step, in which others have the processor, unless memory is short and much is wasted, or a write waits.
 const PAUSE: Duration = Duration::from_millis(1);
 /// That much is much, in 1/1024 of the data.
 const WASTE_MUCH: u64 = 96;
@@ -78,20 +83,37 @@ async fn round(node: &Node) -> bool {
 }
 
 async fn walk(node: &Node, mover: &mut Mover) {
+    let mut pieces = 0;
     for id in 0..node.store().len() {
-        // What a slow command holds has its turn in another round.
-        while !mover.visit(node.store().try_lock(id as PartitionId).as_deref_mut()) {
-            mover.refresh(LOOKS);
+        while !mover.visit(lock(node, id as PartitionId).await.as_deref_mut()) {
+            let is_calm = !node.is_half_full();
+            mover.refresh(if is_calm { LOOKS / PIECES } else { LOOKS });
+            pieces += 1;
             if node.limit.is_awaited()
                 || node.limit.ration.is_on()
-                || node.is_half_full() && node.limit.overhead.waste() > WASTE_MUCH
+                || !is_calm && node.limit.overhead.waste() > WASTE_MUCH
             {
+                tokio::task::yield_now().await;
+            } else if is_calm && pieces % PIECES != 0 {
+                let_others_go_first();
                 tokio::task::yield_now().await;
             } else {
                 tokio::time::sleep(PAUSE).await;
             }
         }
     }
+}
+
+/// Far from a limit it is tried twice: a worker that was let go first may have it. What a slow command holds has its turn in
+/// another round.
+async fn lock(node: &Node, id: PartitionId) -> Option<Held<'_>> {
+    if let Some(held) = node.store().try_lock(id) {
+        return Some(held);
+    }
+    if !node.is_half_full() {
+        tokio::time::sleep(PAUSE).await;
+    }
+    node.store().try_lock(id)
 }
 
 impl Scattered for Partition {
