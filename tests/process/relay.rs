@@ -95,9 +95,33 @@ fn keys_of_all_nodes_come_back_in_their_order_and_are_counted_once() {
 }
 
 #[test]
+fn values_of_some_kilobytes_are_relayed_as_far_as_a_frame_and_a_portion_have_room_for_them() {
+    let cluster = Cluster::start(2);
+    let (mut writer, tag) = (cluster.client(0), cluster.key_of("key:", 1));
+    let keys: Vec<String> = (0..240).map(|number| format!("{{{tag}}}{number}")).collect();
+    let values: Vec<String> = (0..240).map(|number| format!("{number:x>7168}")).collect();
+    for (key, value) in keys.iter().zip(&values) {
+        assert!(writer.call(&format!("SET {key} {value}")).expect("SET").is_ok());
+    }
+    for node in 0..2 {
+        let read = |count: usize| {
+            let replies = read_all(&mut seated(&cluster, node), &keys[..count]);
+            assert!(replies.iter().map(Reply::text).eq(values[..count].iter().cloned()), "{count} at {node}");
+        };
+        until_relayed(&cluster, node, || read(36));
+        let relayed = figure(&cluster, &[node], "commands_relayed");
+        [37, 240].into_iter().for_each(read);
+        assert!(cluster.client(node).call("CONFIG SET maxmemory-clients 1mb").expect("CONFIG").is_ok());
+        read(20);
+        assert_eq!(figure(&cluster, &[node], "commands_relayed"), relayed);
+        assert!(cluster.client(node).call("CONFIG SET maxmemory-clients 0").expect("CONFIG").is_ok());
+    }
+}
+
+#[test]
 fn what_a_glance_cannot_tell_is_answered_the_general_way() {
     let cluster = Cluster::start(3);
-    let (mut writer, long) = (cluster.client(0), "x".repeat(1025));
+    let (mut writer, long) = (cluster.client(0), "x".repeat((7 << 10) + 1));
     for primary in 0..3 {
         let tag = cluster.key_of("key:", primary);
         let [short, longer, list] = ["short", "long", "list"].map(|name| format!("{{{tag}}}{name}"));

@@ -115,8 +115,19 @@ fn a_pipeline_is_answered_in_order() {
 fn a_row_of_reads_and_writes_is_answered_as_each_alone() {
     let server = Server::start();
     let long = vec![b'x'; 100_000];
-    let values: [&[u8]; 11] =
-        [b"", b"1", b"-7", b"007", b"text", b"a\r\nb", &long[..600], &long[..1000], &long[..7000], &long[..9999], &long];
+    let values: [&[u8]; 11] = [
+        b"",
+        b"1",
+        b"-7",
+        b"007",
+        b"text",
+        b"a\r\nb",
+        &long[..600],
+        &long[..1000],
+        &long[..7000],
+        &long[..9999],
+        &long,
+    ];
     let keys: [&[u8]; 6] = [b"row", b"other", b"", b"\xffkey", b"{row}2", b"list"];
     let request = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect();
     let mut row: Vec<Vec<Vec<u8>>> = vec![request(&[b"RPUSH", b"list", b"item"])];

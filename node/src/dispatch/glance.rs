@@ -2,7 +2,8 @@
 //!
 //! For: answering the `GET`s of many clients together, those of this node and those of others, so that none of them waits
 //! for another. What cannot be told at once is refused, and its client asks in the general way: a key that is not served
-//! here, whose partition is locked or has a write that not all copies have, or that holds anything but a short string.
+//! here, whose partition is locked or has a write that not all copies have, or that holds anything but a short string;
+//! and those for whose values its frame has no room.
 //! Not here: whose keys they are (`net::connection::relay`), their way to another node (`net::forward`).
 //!
 //! What is told is what a strong `GET` tells: the lease was valid before and after, and every holder has what was seen.
@@ -28,18 +29,21 @@ use crate::env::witness::{self, Answered};
 use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::primary::{Settlement, Waits};
+use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::database::split;
 use crate::store::keyspace::{Place, Seen};
 use crate::store::partition::Partition;
-use crate::store::row::AT_ONCE;
+use crate::store::row::{AT_ONCE, ROW_BYTES};
 use crate::store::{Classes, HashPosition, StringRef};
 
-/// Most keys of a glance: whole rows, whose values fit in a frame that is not cut.
+/// Most keys of a glance: whole rows, for which values of 1 KiB have room.
 pub const KEYS_MAX: usize = 15 * AT_ONCE;
 /// Longest value that it tells, bytes.
-const VALUE_BYTES_MAX: usize = 1 << 10;
-/// Most bytes of its sights.
-const SIGHTS_BYTES_MAX: usize = KEYS_MAX * (size_of::<u16>() + VALUE_BYTES_MAX);
+pub const VALUE_BYTES_MAX: usize = SHORT_BYTES_MAX;
+/// Behind so many bytes of sights the other keys are refused: with the last value and those, a frame is not cut.
+pub const SIGHTS_BYTES_MAX: usize = PIECE_BYTES - VALUE_BYTES_MAX - SPARE_BYTES;
+/// Room for heads and refusals.
+const SPARE_BYTES: usize = 1 << 10;
 
 /// The version of the peer protocol from which on keys tell their database. Earlier nodes refuse such keys, and send those of
 /// database 0 as they are, however they begin.
@@ -48,7 +52,8 @@ const DATABASES_SINCE: u8 = 22;
 const NOTHING: u16 = u16::MAX;
 const REFUSED: u16 = u16::MAX - 1;
 
-const _: () = assert!(VALUE_BYTES_MAX < REFUSED as usize && SIGHTS_BYTES_MAX < PIECE_BYTES);
+const _: () = assert!(VALUE_BYTES_MAX < REFUSED as usize);
+const _: () = assert!(KEYS_MAX * size_of::<u16>() < SPARE_BYTES / 2);
 
 /// What a glance says of one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,12 +89,6 @@ impl<'a> Sight<'a> {
             Self::Refused => sights.put_u16(REFUSED),
         }
     }
-}
-
-/// Bytes that the sights of these keys mostly fit in.
-#[must_use]
-pub fn room_for(keys: &[u8]) -> usize {
-    (4 * keys.len()).min(SIGHTS_BYTES_MAX)
 }
 
 /// Adds the key of a short request (`korum_protocol::resp::short`), which is in this slot, behind its
@@ -141,6 +140,8 @@ pub struct Glancer {
     /// Nobody waits for these: a key that adds one is refused.
     waits: Waits,
     has_databases: bool,
+    /// Bytes of sights for each byte of keys, in the last glance.
+    spread: usize,
 }
 
 impl Default for Glancer {
@@ -154,7 +155,13 @@ impl Glancer {
     #[must_use]
     pub fn new(version: u8) -> Self {
         let (mut random, has_databases) = (random(), version >= DATABASES_SINCE);
-        Self { sampler: Sampler::new(&mut random), random, waits: Waits::default(), has_databases }
+        Self { sampler: Sampler::new(&mut random), random, waits: Waits::default(), has_databases, spread: 0 }
+    }
+
+    /// Bytes that the sights of these keys mostly fit in.
+    #[must_use]
+    pub fn room_for(&self, keys: &[u8]) -> usize {
+        (keys.len() * (self.spread + self.spread / 4 + 2)).min(SIGHTS_BYTES_MAX)
     }
 
     /// Appends what is seen of `keys` to `sights`. `began`: a look at the clock a moment ago; gives one that is taken
@@ -171,7 +178,7 @@ impl Glancer {
     ) -> Result<Tick, &'static str> {
         let run = node.leased_run_at(began).filter(|_| !node.is_leaving() && is_possible(node));
         let (view, now_ms, start) = (node.view_guard(), node.clock().wall_ms(), sights.len());
-        let mut count = 0;
+        let (mut count, asked, full) = (0, keys.len(), start + SIGHTS_BYTES_MAX);
         while !keys.is_empty() {
             if count == KEYS_MAX {
                 return Err("too many keys for a glance");
@@ -179,21 +186,38 @@ impl Glancer {
             let mut row = Asked::default();
             row.fill(node, &view, &mut keys).ok_or("malformed keys")?;
             count += row.keys.len();
-            if run.is_some() {
-                self.read(node, &row, now_ms, sights);
+            let mut done = 0;
+            while done < row.keys.len() && run.is_some() && sights.len() < full {
+                let until = full.min(sights.len() + ROW_BYTES);
+                done += self.read(node, &row, done, now_ms, sights, until);
             }
+            (done..row.keys.len()).for_each(|_| Sight::Refused.put(sights));
         }
+        self.spread = (sights.len() - start) / asked.max(1);
         let now = node.clock().now();
-        if run.is_none() || node.leased_run_at(now) != run {
+        if node.leased_run_at(now) != run {
             sights.truncate(start);
             (0..count).for_each(|_| Sight::Refused.put(sights));
         }
         Ok(now)
     }
 
-    fn read(&mut self, node: &Node, row: &Asked<'_>, now_ms: u64, sights: &mut BytesMut) {
-        let mut held = node.store().hold(&row.places, false);
-        for (at, (&key, &(id, position))) in row.keys.iter().zip(&row.places).enumerate() {
+    /// Looks at the keys of a row `from` one on, `until` there are so many bytes of sights; at how many.
+    fn read(
+        &mut self,
+        node: &Node,
+        row: &Asked<'_>,
+        from: usize,
+        now_ms: u64,
+        sights: &mut BytesMut,
+        until: usize,
+    ) -> usize {
+        let (keys, places) = (&row.keys[from..], &row.places[from..]);
+        let mut held = node.store().hold(places, false);
+        for (at, (&key, &(id, position))) in keys.iter().zip(places).enumerate() {
+            if sights.len() >= until {
+                return at;
+            }
             let place = Place { key, position };
             let Some(partition) = held.partition(at) else {
                 Sight::Refused.put(sights);
@@ -222,6 +246,7 @@ impl Glancer {
                 node.stats.of(worker_number()).note_key(name, database, node.clock().now());
             }
         }
+        keys.len()
     }
 
     /// Where a partition stands, if this node is its primary and a read of the key has nothing to wait for.

@@ -89,6 +89,8 @@ pub struct Connection {
     pub(super) output: Rope,
     pub(super) batch: Box<Batch>,
     pub(super) commands_max: usize,
+    /// What a reply of its last batch had on average.
+    reply_bytes: usize,
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,
     luck: Luck,
@@ -177,6 +179,7 @@ impl Connection {
             ahead: Ahead::default(),
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
+            reply_bytes: 0,
             heard_bytes: 0,
             luck: Luck::default(),
             jam: Jam::default(),
@@ -418,6 +421,7 @@ impl Connection {
     /// tells nothing of the pipeline that follows it.
     fn pace(&mut self) {
         let is_single = self.batch.len() == 1 && self.commands_max > 1;
+        self.reply_bytes = self.output.len() / self.batch.len().max(1);
         self.commands_max = (self.commands_max * GROWTH).min(BATCH_COMMANDS);
         if self.output.len() >= PORTION_BYTES_MIN && !is_single {
             let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);

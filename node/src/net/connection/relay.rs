@@ -28,11 +28,12 @@ use tokio::time::Sleep;
 
 use self::trips::{Lane, Rider, Trips};
 use crate::admin::stats::Counter;
-use crate::dispatch::glance::{self, Glancer, KEYS_MAX, Sight};
+use crate::dispatch::glance::{self, Glancer, KEYS_MAX, SIGHTS_BYTES_MAX, Sight};
 use crate::dispatch::short::fetch_route;
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::Glance;
+use crate::net::portion::PORTION_BYTES_MIN;
 use crate::net::session::{PortKind, Session};
 use crate::node::Node;
 use crate::store::database::mark_of;
@@ -41,16 +42,22 @@ pub(super) use self::luck::Luck;
 
 /// How often the timer rings; what it finds under way twice is given up. Many round trips, and little beside a failover.
 const PATIENCE: Duration = Duration::from_millis(50);
+/// Lanes depart before more replies are expected of them, bytes: a glance has room for them if they are twice as long.
+const EXPECTED_BYTES_MAX: usize = SIGHTS_BYTES_MAX / 2;
 
 /// The lanes of one worker, and the trips of its seats.
 #[derive(Default)]
 pub(super) struct Relay {
     /// The keys of the connection that asks: slot, and where each stands in its input.
     asked: Vec<(u16, Range<usize>)>,
+    /// Bytes that their replies are expected to have.
+    asked_bytes: usize,
     own: Lane,
     others: Vec<Route>,
     /// Keys in all lanes.
     count: usize,
+    /// Bytes that their replies are expected to have.
+    bytes: usize,
     trips: Trips,
     glancer: Glancer,
     sights: BytesMut,
@@ -83,8 +90,9 @@ pub(super) struct Written {
 }
 
 impl Relay {
-    /// Notes the keys of what a connection has sent; true if that is nothing but `GET`s, few enough for a trip.
-    pub(super) fn note_keys(&mut self, input: &[u8]) -> bool {
+    /// Notes the keys of what a connection has sent; true if that is nothing but `GET`s, few enough for a trip if
+    /// each is answered `reply_bytes`.
+    pub(super) fn note_keys(&mut self, node: &Node, input: &[u8], reply_bytes: usize) -> bool {
         self.asked.clear();
         let mut at = 0;
         while self.asked.len() < KEYS_MAX
@@ -94,17 +102,19 @@ impl Relay {
             let end = at - b"\r\n".len();
             self.asked.push((slot_of(key), end - key.len()..end));
         }
-        at == input.len()
+        self.asked_bytes = self.asked.len() * reply_bytes.min(glance::VALUE_BYTES_MAX);
+        at == input.len() && self.asked_bytes <= SIGHTS_BYTES_MAX && is_portion(node, self.asked_bytes)
     }
 
-    /// How many those are.
-    pub(super) fn noted(&self) -> usize {
-        self.asked.len()
+    /// How many those are, and the bytes that their replies are expected to have.
+    pub(super) fn noted(&self) -> (usize, usize) {
+        (self.asked.len(), self.asked_bytes)
     }
 
     /// Must the lanes [depart](Self::depart) before they take the keys that were noted last?
     pub(super) fn is_full(&self) -> bool {
         self.count + self.asked.len() > KEYS_MAX
+            || !self.is_empty() && self.bytes + self.asked_bytes > EXPECTED_BYTES_MAX
     }
 
     /// Begins the trip of the keys that were noted last. Those that nobody else may be asked for are left to this node.
@@ -128,6 +138,7 @@ impl Relay {
             }
         }
         self.count += self.asked.len();
+        self.bytes += self.asked_bytes;
     }
 
     /// Sends the lanes of other nodes off, and answers this node's. `began`: a look at the clock before they were filled;
@@ -141,13 +152,14 @@ impl Relay {
         }
         let now = if self.own.riders.is_empty() { node.clock().now() } else { self.answer_own(node, began) };
         self.took = now.since(began) / std::mem::take(&mut self.count).max(1) as u32;
+        self.bytes = 0;
         now
     }
 
     fn answer_own(&mut self, node: &Node, began: Tick) -> Tick {
         // From the front again, which is in the processor's caches, unless a trip still holds some of it.
         let _ = self.sights.try_reclaim(self.sights.capacity() + 1);
-        self.sights.reserve(glance::room_for(&self.own.keys));
+        self.sights.reserve(self.glancer.room_for(&self.own.keys));
         let now = self.glancer.answer(node, &self.own.keys, began, &mut self.sights);
         self.trips.arrive(&self.own.riders, &self.sights.split().freeze());
         self.own.keys.clear();
@@ -186,9 +198,11 @@ impl Relay {
         }
     }
 
-    /// A seat whose trip has ended, and whether its replies can be [written](Self::write).
-    pub(super) fn next_ended(&mut self) -> Option<(usize, bool)> {
-        self.trips.ended.pop()
+    /// A seat whose trip has ended, and whether its replies can be [written](Self::write). Not if they turn out too long.
+    pub(super) fn next_ended(&mut self, node: &Node) -> Option<(usize, bool)> {
+        let (seat, is_whole) = self.trips.ended.pop()?;
+        let bytes = self.trips.by_seat[seat].parts.iter().map(Bytes::len).sum();
+        Some((seat, is_whole && is_portion(node, bytes)))
     }
 
     /// Writes the replies of a trip that has ended well.
@@ -219,6 +233,11 @@ impl Relay {
     pub(super) fn forget(&mut self, seat: usize) {
         self.trips.by_seat[seat].parts.clear();
     }
+}
+
+/// May a connection gather so many bytes of replies at once? Its client may never read them.
+fn is_portion(node: &Node, bytes: usize) -> bool {
+    bytes <= PORTION_BYTES_MIN || bytes <= node.portion()
 }
 
 fn lane_to(routes: &mut Vec<Route>, peer: NodeId) -> &mut Lane {

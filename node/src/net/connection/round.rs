@@ -297,7 +297,7 @@ impl Round {
             let Member { seat, connection, due } = &mut member;
             if !matches!(due, Due::Run)
                 || now.since(began) > RUNNING_MAX
-                || !self.relay.note_keys(&connection.input)
+                || !self.relay.note_keys(node, &connection.input, connection.reply_bytes)
                 || !connection.may_be_relayed(&view)
             {
                 self.members.push(member);
@@ -305,10 +305,11 @@ impl Round {
             }
             if self.relay.is_full() {
                 now = self.relay.depart(node, now);
-                self.take_back(chairs, now);
+                self.take_back(node, chairs, now);
             }
             self.relay.board(node, &view, *seat, &connection.input, &connection.session);
-            let ticket = node.rounds.join(weight(self.relay.noted(), connection.input.len()));
+            let (keys, reply_bytes) = self.relay.noted();
+            let ticket = node.rounds.join(weight(keys, connection.input.len().max(reply_bytes)));
             chairs[*seat].receive(member.connection, Awaits::Relay(ticket));
         }
         self.come = come;
@@ -316,19 +317,19 @@ impl Round {
             now = self.relay.depart(node, now);
         }
         self.relay.listen(context);
-        self.take_back(chairs, now);
+        self.take_back(node, chairs, now);
         now
     }
 
     /// Those whose trips have ended are members again: with their replies, or with their requests.
-    fn take_back(&mut self, chairs: &mut [Chair], now: Tick) {
-        while let Some((seat, is_well)) = self.relay.next_ended() {
+    fn take_back(&mut self, node: &Node, chairs: &mut [Chair], now: Tick) {
+        while let Some((seat, is_well)) = self.relay.next_ended(node) {
             let chair = &mut chairs[seat];
             // Its task may have fetched it meanwhile.
             if let Awaits::Relay(ticket) = &chair.awaits
                 && let Some(mut connection) = chair.connection.take()
             {
-                connection.node.rounds.leave(ticket);
+                node.rounds.leave(ticket);
                 connection.luck.note(is_well);
                 if is_well {
                     connection.take_relayed(&mut self.relay, seat, now);

@@ -83,6 +83,7 @@ impl Connection {
     pub(super) fn take_relayed(&mut self, relay: &mut Relay, seat: usize, now: Tick) {
         let reply = ReplyWriter::holding(&mut self.output, self.session.version);
         let Written { count, took } = relay.write(&self.node, seat, reply);
+        self.reply_bytes = self.output.len() / count.max(1) as usize;
         self.input.clear();
         self.place.client.touch(now, "get");
         let stats = self.node.stats.of(worker_number());

@@ -34,7 +34,7 @@ const CROWD_PART: u64 = 10;
 const WAITING_PART: u64 = 32;
 const WAITING_MIN: usize = 32;
 
-/// The weight of a batch of so many commands and bytes of requests.
+/// The weight of a batch of so many commands and bytes: of requests, or of the replies that a trip expects, if they are more.
 pub(super) fn weight(commands: usize, bytes: usize) -> usize {
     (BATCH_BYTES + COMMAND_BYTES * commands + COPIES * bytes).min(WEIGHT_MAX / BATCHES_MIN)
 }

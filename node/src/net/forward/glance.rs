@@ -59,7 +59,7 @@ pub(super) async fn until_mute(node: &Node, channel: &Channel) {
 /// The body of the frame that answers this one.
 pub(super) fn answer(node: &Node, glancer: &mut Glancer, mut body: Bytes) -> Result<Rope, String> {
     let id = body.try_get_u64().map_err(|error| error.to_string())?;
-    encode_one(id, glance::room_for(&body), |sights| {
+    encode_one(id, glancer.room_for(&body), |sights| {
         let start = sights.len();
         glancer.answer(node, &body, node.clock().now(), sights)?;
         glance::count(node, &sights[start..]);
