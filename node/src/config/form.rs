@@ -164,8 +164,9 @@ pub fn level(text: &str) -> Result<String, Allowed> {
         "warning" => "warn",
         _ => text,
     };
+    // tracing-subscriber 0.3.23 panics at a letter of several bytes in a filter that begins with a space.
     let is_known = ["error", "warn", "info", "debug", "trace"].contains(&level)
-        || level.contains('=') && EnvFilter::try_new(level).is_ok();
+        || level.contains('=') && level.is_ascii() && EnvFilter::try_new(level).is_ok();
     is_known.then(|| level.to_owned()).ok_or_else(|| {
         "error, warn, info, debug, trace, or filters such as korum_node=debug".to_owned().into()
     })

@@ -221,6 +221,12 @@ fn version_and_help_are_printed() {
 }
 
 #[test]
+fn a_filter_of_the_log_with_letters_beyond_ascii_is_refused() {
+    let is_taken = |text| crate::config::form::level(text).is_ok();
+    assert_eq!([" \u{e9}=", "a=info, \u{e9}=info", "a=info,e=info"].map(is_taken), [false, false, true]);
+}
+
+#[test]
 fn flags_are_unique() {
     let flags: HashSet<&str> = SETTINGS.iter().map(|setting| setting.flag).collect();
     assert_eq!(flags.len(), SETTINGS.len());
