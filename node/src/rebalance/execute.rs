@@ -39,6 +39,9 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// The pause is so many times as long as the look before it: reading takes a fourth of one processor, and less
 /// on a busy machine, where a look takes longer. Clients go first.
 const PAUSE_FACTOR: u32 = 3;
+/// Copies that one look begins at each node. Each costs a worker here and one there a question, an answer and a frame:
+/// hundreds at once keep their clients waiting for milliseconds.
+const BEGUN_MAX: usize = 16;
 /// Cutovers of one proposal: as many partitions are frozen together, for one commit.
 const CUTOVERS_MAX: usize = 256;
 /// Pause after a proposal, unless enough is ready for a full one: every map wakes all nodes, and their disks.
@@ -78,6 +81,8 @@ struct Rebalancer {
 struct Found {
     /// A partition with something to do could not be looked at.
     has_missed: bool,
+    /// More copies may be left to begin.
+    has_more: bool,
     /// Partitions of which a copy is under way.
     busy: BTreeSet<PartitionId>,
     /// Copies that wait for a repair or a chunk.
@@ -151,8 +156,9 @@ impl Rebalancer {
         self.busy = found.busy;
         self.streams.replace(found.waiting);
         self.drop_lagging(found.lagging);
-        let has_proposed = self.cut_over(&view, found.open, found.ready);
-        found.has_missed || has_proposed || !self.streams.is_empty()
+        let is_streaming = found.has_more || !self.streams.is_empty();
+        let has_proposed = self.cut_over(&view, found.open, found.ready, is_streaming);
+        found.has_missed || has_proposed || is_streaming
     }
 
     /// Sends slices of chunks, each with a pause behind it, until it is time for the look after that at `looked`.
@@ -188,12 +194,14 @@ impl Rebalancer {
         }
     }
 
-    /// Begins missing copies, as far as their nodes have fewer under way than they may.
+    /// Begins some missing copies, as far as their nodes have fewer under way than they may.
     fn begin_copies(&self, found: &mut Found) {
         let limit = self.node.config().rebalance.concurrent_partitions as usize;
+        let mut begun = BTreeMap::new();
         for task in self.missing.values().flatten() {
             let under_way = found.under_way.entry(task.target).or_default();
-            if *under_way >= limit {
+            let begun = begun.entry(task.target).or_insert(0);
+            if *under_way >= limit || *begun == BEGUN_MAX {
                 continue;
             }
             let Some(link) = self.node.links().link(task.target, task.incarnation) else { continue };
@@ -204,6 +212,8 @@ impl Rebalancer {
             held.spare_the_count();
             let Partition { role: Role::Primary(primary), history, .. } = &mut *held else { continue };
             if primary.era == task.era && primary.lacks_copy(task.target, task.membership_epoch) {
+                *begun += 1;
+                found.has_more |= *begun == BEGUN_MAX;
                 let copy = primary.copies.add(PeerCopy::new(task.target, task.incarnation, false));
                 copy.connect(task.partition, task.era, history, &link);
                 found.busy.insert(task.partition);
@@ -325,8 +335,8 @@ impl Rebalancer {
     }
 
     /// Proposes the next cutovers, unless some are under way or were a moment ago. True if it did.
-    fn cut_over(&mut self, view: &View, open: Vec<Task>, ready: Vec<Task>) -> bool {
-        let may_wait = open.is_empty() && !self.streams.is_empty();
+    fn cut_over(&mut self, view: &View, open: Vec<Task>, ready: Vec<Task>, is_streaming: bool) -> bool {
+        let may_wait = open.is_empty() && is_streaming;
         let mut ready = [open, ready].concat();
         if ready.is_empty() {
             return false;
