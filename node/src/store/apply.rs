@@ -38,8 +38,15 @@ impl Keyspace {
         Some(place.position)
     }
 
+    /// The same for an effect whose key is known to stand at `place`.
     #[inline]
-    fn apply_at(&mut self, place: Place<'_>, effect: &Effect<'_>, source: &Source, garbage: &mut Garbage) {
+    pub(super) fn apply_at(
+        &mut self,
+        place: Place<'_>,
+        effect: &Effect<'_>,
+        source: &Source,
+        garbage: &mut Garbage,
+    ) {
         match *effect {
             Effect::Set { value: ValueRef::String(StringRef::Bytes(bytes)), deadline_ms, .. }
                 if bytes.len() >= LARGE_VALUE_BYTES =>

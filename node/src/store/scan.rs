@@ -71,7 +71,7 @@ impl Keyspace {
     }
 
     /// The same in any order.
-    fn rest_of_segment(&self, from: HashPosition) -> Vec<(HashPosition, EntryRef<'_>)> {
+    pub(super) fn rest_of_segment(&self, from: HashPosition) -> Vec<(HashPosition, EntryRef<'_>)> {
         let Some((_, segment)) = self.table.segment(from) else { return Vec::new() };
         segment.fetch_entries();
         let mut found = Vec::with_capacity(segment.len());

@@ -4,6 +4,8 @@
 //! written.
 //! Not here: pace, order and the live effects between the pieces (`rebalance`, `replication`).
 
+use std::cell::OnceCell;
+
 use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
@@ -18,8 +20,26 @@ use super::source::Source;
 use super::value::ValueRef;
 use crate::replication::effect::{Effect, EffectError};
 
-/// Keys with their positions, in hash order.
-type Keys<'a> = Vec<(HashPosition, &'a [u8])>;
+/// Full states that were received, and checked.
+struct States<'a> {
+    /// As they came.
+    all: Vec<(Place<'a>, Effect<'a>)>,
+    /// About what their entries take.
+    bytes: usize,
+    /// Their keys, sorted; a copy that is new never asks.
+    keys: OnceCell<Vec<(HashPosition, &'a [u8])>>,
+}
+
+impl States<'_> {
+    fn contain(&self, position: HashPosition, key: &[u8]) -> bool {
+        let keys = self.keys.get_or_init(|| {
+            let mut keys: Vec<_> = self.all.iter().map(|(place, _)| (place.position, place.key)).collect();
+            keys.sort_unstable();
+            keys
+        });
+        keys.binary_search(&(position, key)).is_ok()
+    }
+}
 
 /// What [`Keyspace::read_chunk`] has written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,6 +52,12 @@ pub struct Chunk {
     pub next: Option<HashPosition>,
 }
 
+impl Chunk {
+    fn new(range: HashRange, entries: u32) -> Self {
+        Self { range, entries, next: (range.until < HashPosition::END).then_some(range.until) }
+    }
+}
+
 impl Keyspace {
     /// Appends the full state of the entries from `from` on to `out`, until `budget_bytes` are reached or the
     /// segment of `from` ends; at least one position, so that a stream always progresses. Large strings are not
@@ -41,13 +67,11 @@ impl Keyspace {
         let until = self.share_large(from);
         let parted = self.first_parted(from, budget_bytes).filter(|parted| *parted > from);
         let until = parted.map_or(until, |parted| until.min(parted));
-        let start = out.mark();
+        let range = HashRange { from, until };
         let likely = self.table.segment(from).map_or(0, |(_, segment)| segment.living_bytes());
         out.copied_mut().reserve(likely.min(budget_bytes));
-        self.read_entries(from, until, budget_bytes, |entry| {
-            write(entry, out);
-            out.len_since(start)
-        })
+        self.read_segment(range, budget_bytes, out)
+            .unwrap_or_else(|| self.read_sorted(range, budget_bytes, out))
     }
 
     /// The first large collection of the segment of `from`, there or behind.
@@ -72,8 +96,7 @@ impl Keyspace {
                 write(entry, out);
             }
         }
-        let range = HashRange::place(position);
-        Chunk { range, entries, next: (range.until < HashPosition::END).then_some(range.until) }
+        Chunk::new(HashRange::place(position), entries)
     }
 
     /// Does no key stand there?
@@ -135,38 +158,39 @@ impl Keyspace {
         range.until
     }
 
-    /// Visits entries in hash order, until `write`, which returns the bytes written so far, reaches the
-    /// budget, or `until` is reached.
-    fn read_entries(
-        &self,
-        from: HashPosition,
-        until: HashPosition,
-        budget_bytes: usize,
-        mut write: impl FnMut(EntryRef<'_>) -> usize,
-    ) -> Chunk {
-        let (mut at, mut entries, mut bytes) = (from, 0, 0);
-        while at < until
-            && let Some((range, _)) = self.table.segment(at)
-        {
-            let mut last = None;
-            for (position, entry) in self.sorted(at) {
-                if position >= until {
-                    break;
-                }
-                let full = bytes >= budget_bytes || entries as usize >= SEGMENT_ENTRIES_MAX;
-                // Entries of one position are never parted.
-                if full && entries > 0 && last != Some(position) {
-                    let range = HashRange { from, until: position };
-                    return Chunk { range, entries, next: Some(position) };
-                }
-                bytes = write(entry);
-                entries += 1;
-                last = Some(position);
-            }
-            at = range.until;
+    /// Writes a range that is a whole segment and fits the budget, as most do. Its entries need neither be hashed nor
+    /// sorted, and stand in the copy as they do here, the oldest first.
+    fn read_segment(&self, range: HashRange, budget_bytes: usize, out: &mut Rope) -> Option<Chunk> {
+        let (own, segment) = self.table.segment(range.from)?;
+        if own != range || segment.entry_bytes() > budget_bytes || segment.len() > SEGMENT_ENTRIES_MAX {
+            return None;
         }
-        let next = (until < HashPosition::END).then_some(until);
-        Chunk { range: HashRange { from, until }, entries, next }
+        let start = out.mark();
+        segment.fetch_entries();
+        segment.iter().for_each(|entry| write(entry, out));
+        if out.len_since(start) > budget_bytes {
+            out.truncate(start);
+            return None;
+        }
+        Some(Chunk::new(range, segment.len() as u32))
+    }
+
+    /// Writes the entries of a range within one segment in hash order, until the budget is reached.
+    fn read_sorted(&self, range: HashRange, budget_bytes: usize, out: &mut Rope) -> Chunk {
+        let (start, mut entries, mut last) = (out.mark(), 0, None);
+        for (position, entry) in self.sorted(range.from) {
+            if position >= range.until {
+                break;
+            }
+            let is_full = out.len_since(start) >= budget_bytes || entries as usize >= SEGMENT_ENTRIES_MAX;
+            // Entries of one position are never parted.
+            if is_full && last.is_some_and(|last| last != position) {
+                return Chunk::new(HashRange { until: position, ..range }, entries);
+            }
+            write(entry, out);
+            (entries, last) = (entries + 1, Some(position));
+        }
+        Chunk::new(range, entries)
     }
 
     /// Makes the content of `range` equal to a chunk: keys and services that are not in it are removed.
@@ -182,7 +206,7 @@ impl Keyspace {
         source: &Source,
         garbage: &mut Garbage,
     ) -> Result<(), EffectError> {
-        let (kept, bytes) = self.keys_of(entries, |position| range.contains(position))?;
+        let states = self.states_in(entries, |position| range.contains(position))?;
         if !services.iter().all(|service| range.contains(service.place)) {
             return Err(EffectError::NotOfChunk);
         }
@@ -195,10 +219,10 @@ impl Keyspace {
             && let Some((segment, _)) = self.table.segment(at)
         {
             let gone: Vec<(HashPosition, Box<[u8]>)> = self
-                .sorted(at)
+                .rest_of_segment(at)
                 .into_iter()
                 .filter(|(position, entry)| {
-                    *position < range.until && !is_kept(&kept, *position, entry.key())
+                    *position < range.until && !states.contain(*position, entry.key())
                 })
                 .map(|(position, entry)| (position, entry.key().into()))
                 .collect();
@@ -208,8 +232,8 @@ impl Keyspace {
             // A removal may have merged the segment with its neighbours: its end is still a border or lies inside.
             at = segment.until;
         }
-        self.table.reserve(range, kept.len(), bytes);
-        self.apply_states(entries, source, garbage)?;
+        self.table.reserve(range, states.all.len(), states.bytes);
+        self.apply_states(&states, source, garbage);
         // Parts of what the primary has not copied to the end.
         self.drop_arriving(garbage);
         Ok(())
@@ -230,7 +254,7 @@ impl Keyspace {
         garbage: &mut Garbage,
     ) -> Result<(), EffectError> {
         let belongs = |position: HashPosition| places.binary_search(&position).is_ok();
-        let (kept, _) = self.keys_of(entries, belongs)?;
+        let states = self.states_in(entries, belongs)?;
         if !services.iter().all(|service| belongs(service.place)) {
             return Err(EffectError::NotOfChunk);
         }
@@ -239,26 +263,27 @@ impl Keyspace {
             let gone: SmallVec<[Box<[u8]>; 1]> = self
                 .table
                 .at(position)
-                .filter(|entry| !is_kept(&kept, position, entry.key()))
+                .filter(|entry| !states.contain(position, entry.key()))
                 .map(|entry| entry.key().into())
                 .collect();
             for key in &gone {
                 self.remove(Place { key, position }, garbage);
             }
         }
-        self.apply_states(entries, source, garbage)
+        self.apply_states(&states, source, garbage);
+        Ok(())
     }
 
-    /// The keys of full states, and about how many bytes their entries take; an error if there is anything else,
-    /// or a key that does not belong there.
-    fn keys_of<'a>(
+    /// Reads full states; an error if there is anything else, or a key that does not belong there.
+    fn states_in<'a>(
         &self,
         mut entries: &'a [u8],
         belongs: impl Fn(HashPosition) -> bool,
-    ) -> Result<(Keys<'a>, usize), EffectError> {
-        let (mut keys, mut bytes) = (Keys::new(), 0);
+    ) -> Result<States<'a>, EffectError> {
+        let (mut all, mut bytes) = (Vec::new(), 0);
         while !entries.is_empty() {
-            let (key, value, deadline_ms) = match Effect::decode(&mut entries)? {
+            let state = Effect::decode(&mut entries)?;
+            let (key, value, deadline_ms) = match state {
                 Effect::Set { key, value, deadline_ms } => (key, Some(value), deadline_ms),
                 Effect::Collection { key, deadline_ms, .. } => (key, None, deadline_ms),
                 Effect::Parted { key, deadline_ms } if self.has_arrived(key) => (key, None, deadline_ms),
@@ -268,30 +293,15 @@ impl Keyspace {
             if !belongs(position) {
                 return Err(EffectError::NotOfChunk);
             }
-            keys.push((position, key));
+            all.push((Place { key, position }, state));
             bytes += likely_len(key, value, deadline_ms);
         }
-        // They were written in this order, so this only looks.
-        keys.sort_unstable_by_key(|(position, _)| *position);
-        Ok((keys, bytes))
+        Ok(States { all, bytes, keys: OnceCell::new() })
     }
 
-    fn apply_states(
-        &mut self,
-        mut entries: &[u8],
-        source: &Source,
-        garbage: &mut Garbage,
-    ) -> Result<(), EffectError> {
-        while !entries.is_empty() {
-            self.apply(&Effect::decode(&mut entries)?, source, garbage);
-        }
-        Ok(())
+    fn apply_states(&mut self, states: &States<'_>, source: &Source, garbage: &mut Garbage) {
+        states.all.iter().for_each(|(place, state)| self.apply_at(*place, state, source, garbage));
     }
-}
-
-fn is_kept(kept: &Keys<'_>, position: HashPosition, key: &[u8]) -> bool {
-    let first = kept.partition_point(|(other, _)| *other < position);
-    kept[first..].iter().take_while(|(other, _)| *other == position).any(|(_, kept)| *kept == key)
 }
 
 /// Appends an entry's full state; a value that can be shared is.

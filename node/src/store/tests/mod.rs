@@ -342,6 +342,19 @@ fn a_chunk_is_cut_by_its_budget_and_always_progresses() {
 }
 
 #[test]
+fn a_segment_that_fits_a_chunk_keeps_its_order() {
+    let (mut source, mut copy, garbage) = (Keyspace::new(SEED), Keyspace::new(SEED), &mut Garbage::default());
+    for key in 0..100 {
+        source.put(source.place(&[key]), ValueRef::string(b"7"), Some(1), garbage);
+    }
+    let mut whole = Rope::new();
+    source.read_chunk(HashPosition::START, 64 << 10, &mut whole);
+    copy.apply_chunk(HashRange::ALL, &[], &whole.flat(), &Source::none(), garbage).unwrap();
+    let (_, segment) = copy.table.segment(HashPosition::START).unwrap();
+    assert!(segment.iter().map(|entry| entry.key()[0]).eq(0..100));
+}
+
+#[test]
 fn a_streamed_copy_takes_about_the_memory_of_its_source() {
     for (count, budget) in [(1, 64 << 10), (500, 64 << 10), (20_000, 64 << 10), (20_000, 5000)] {
         let mut source = filled(count);
