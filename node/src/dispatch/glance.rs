@@ -227,7 +227,7 @@ impl Glancer {
                 Sight::Refused.put(sights);
                 continue;
             };
-            match partition.keyspace.read_short(place, VALUE_BYTES_MAX, now_ms) {
+            match partition.keyspace.read_short(place, now_ms) {
                 Seen::String(StringRef::Bytes(bytes) | StringRef::Raw(bytes)) => {
                     Sight::Value(bytes).put(sights)
                 }

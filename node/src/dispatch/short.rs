@@ -30,7 +30,7 @@ use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::credit::Balance;
 use crate::replication::primary::{Admission, Primary};
-use crate::store::allocator::{SHORT_BYTES_MAX, fitting};
+use crate::store::allocator::fitting;
 use crate::store::database::{presumed, split};
 use crate::store::keyspace::{Place, Seen, seconds};
 use crate::store::limit::Room;
@@ -207,7 +207,7 @@ impl Batch {
         };
         let mut reply = ReplyWriter::holding(&mut self.out, caller.version);
         // What has expired is left to the general way, which waits where it cannot be removed.
-        let found = partition.keyspace.read_short(place, SHORT_BYTES_MAX, self.means.now_ms);
+        let found = partition.keyspace.read_short(place, self.means.now_ms);
         let is_found = matches!(found, Seen::String(_));
         match found {
             Seen::String(StringRef::Integer(number)) => reply.bulk_integer(number),

@@ -263,11 +263,10 @@ impl Keyspace {
         Some(self.table.touch(slot, seconds(now_ms)))
     }
 
-    /// As [`Self::read`], for a string of at most the `longest` bytes, which are more than lie in an entry.
+    /// As [`Self::read`], for a string of at most [`SHORT_BYTES_MAX`](super::allocator::SHORT_BYTES_MAX).
     #[inline]
-    pub fn read_short(&mut self, place: Place<'_>, longest: usize, now_ms: u64) -> Seen<'_> {
-        debug_assert!(longest >= PACKED_BYTES_MAX);
-        self.table.read_short(place.position, place.key, longest, now_ms)
+    pub fn read_short(&mut self, place: Place<'_>, now_ms: u64) -> Seen<'_> {
+        self.table.read_short(place.position, place.key, now_ms)
     }
 
     /// Changes the living value of `place` in place.

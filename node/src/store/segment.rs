@@ -17,6 +17,7 @@ mod split;
 use std::ops::Range;
 
 use super::agenda::NEVER;
+use super::allocator::SHORT_BYTES_MAX;
 use super::arena::Arena;
 use super::entry::{self, Draft, EntryRef, Outline, Taken};
 use super::gather::Mover;
@@ -216,10 +217,10 @@ impl Segment {
         })
     }
 
-    /// The string of `key`, with its access marked and counted as a use, if nothing about it is due, and it lies in
-    /// its entry or has at most the `longest` bytes.
+    /// The string of `key`, with its access marked and counted as a use, if nothing about it is due, and it has at most
+    /// [`SHORT_BYTES_MAX`].
     #[inline]
-    pub(super) fn read_short(&mut self, hash: u64, key: &[u8], longest: usize, now_ms: u64) -> Seen<'_> {
+    pub(super) fn read_short(&mut self, hash: u64, key: &[u8], now_ms: u64) -> Seen<'_> {
         let Some(place) = self.find(hash, key) else { return Seen::Nothing };
         let offset = self.reference(place).offset();
         let entry = self.at(offset);
@@ -228,7 +229,7 @@ impl Segment {
             entry::touch(entry, seconds(now_ms));
             return Seen::String(StringRef::Bytes(&entry[string]));
         }
-        let is_short = matches!(entry.value(), ValueRef::String(string) if string.len() <= longest);
+        let is_short = matches!(entry.value(), ValueRef::String(string) if string.len() <= SHORT_BYTES_MAX);
         if !is_short || entry.is_expired(now_ms) {
             return Seen::Other;
         }

@@ -125,15 +125,9 @@ impl Table {
 
     /// As [`Segment::read_short`].
     #[inline]
-    pub(super) fn read_short(
-        &mut self,
-        position: HashPosition,
-        key: &[u8],
-        longest: usize,
-        now_ms: u64,
-    ) -> Seen<'_> {
+    pub(super) fn read_short(&mut self, position: HashPosition, key: &[u8], now_ms: u64) -> Seen<'_> {
         match self.segment_index(position) {
-            Some(segment) => self.segments[segment].read_short(position.table_hash(), key, longest, now_ms),
+            Some(segment) => self.segments[segment].read_short(position.table_hash(), key, now_ms),
             None => Seen::Nothing,
         }
     }

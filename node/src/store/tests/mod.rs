@@ -435,10 +435,10 @@ fn a_short_string_is_read_at_once_and_nothing_else_is() {
         &Source::none(),
         &mut Garbage::default(),
     );
-    for (key, length) in [(&b"longest"[..], 2000), (b"longer", 2001)] {
+    for (key, length) in [(&b"longest"[..], 7168), (b"longer", 7169)] {
         keyspace.put(keyspace.place(key), ValueRef::string(&vec![0; length]), None, &mut Garbage::default());
     }
-    let mut read = |key: &[u8], now_ms| match keyspace.read_short(keyspace.place(key), 2000, now_ms) {
+    let mut read = |key: &[u8], now_ms| match keyspace.read_short(keyspace.place(key), now_ms) {
         Seen::String(_) => "string",
         Seen::Nothing => "nothing",
         Seen::Other => "other",
