@@ -25,7 +25,7 @@ use crate::replication::effect::Reach;
 use crate::script::digest::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::hash::PACKED_FIELDS_MAX;
-use crate::store::{Collection, Keyspace, List, Source, Stream, ValueRef, integer};
+use crate::store::{Collection, Keyspace, LARGE_VALUE_BYTES, List, Source, Stream, ValueRef, integer};
 
 mod memory;
 mod walks;
@@ -301,12 +301,15 @@ impl Prospect<'_> {
                 _ => 0,
             },
             Cost::Carried
-                if !self.is_followed || self.reach.covers_other_keys() && self.spec.id != CommandId::Copy =>
+                if self.spec.id != CommandId::Copy
+                    && (!self.is_followed || self.reach.covers_other_keys()) =>
             {
                 0
             }
             Cost::Carried => match self.value(1) {
                 Some(ValueRef::String(_)) | None => 0,
+                // It is shared.
+                Some(value) if !self.is_followed && value.state_bytes() >= LARGE_VALUE_BYTES => 0,
                 Some(value) => whole(value, ITEM),
             },
             Cost::Edit if self.is_small() => args.bytes() + end_of(self.spec.id, args, 0),

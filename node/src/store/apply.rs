@@ -5,9 +5,11 @@
 
 use korum_protocol::limits::BULK_BYTES_MAX;
 
+use super::allocator::SHORT_BYTES_MAX;
 use super::collection::{Change, Collection};
 use super::entry::Taken;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
+use super::gather::Mover;
 use super::keyspace::{Keyspace, Place};
 use super::position::HashPosition;
 use super::set::{Set, SetChange};
@@ -125,8 +127,16 @@ impl Keyspace {
             return self.take(place);
         }
         self.share(place);
-        self.peek(place.key, 0)
-            .map(|entry| Taken { value: entry.to_value(), deadline_ms: entry.deadline_ms() })
+        let entry = self.peek(place.key, 0)?;
+        // A string that was ever shared keeps an allocation more, for its count.
+        let mut value = match entry.value() {
+            ValueRef::String(string) if string.len() <= SHORT_BYTES_MAX => Value::String(string.to_value()),
+            _ => entry.to_value(),
+        };
+        if value.heap_bytes() < LARGE_VALUE_BYTES {
+            Mover::separate(&mut value);
+        }
+        Some(Taken { value, deadline_ms: entry.deadline_ms() })
     }
 
     /// Appends to a string; a missing key is created.

@@ -284,9 +284,12 @@ impl Scattered for Blocks {
     fn gather(&mut self, mover: &mut Mover) {
         mover.queue(&mut self.row);
         mover.each(&mut self.row, |block, mover| {
+            // One that is separated has less room.
+            self.heap -= block.heap_bytes();
             if let Some(block) = mover.shared(block) {
                 block.packed.gather(mover);
             }
+            self.heap += block.heap_bytes();
         });
     }
 }

@@ -327,7 +327,7 @@ impl<T: Named + Clone> Members<T> {
     }
 }
 
-impl<T: Scattered> Scattered for Members<T> {
+impl<T: Scattered + Clone> Scattered for Members<T> {
     fn gather(&mut self, mover: &mut Mover) {
         mover.small_row(&mut self.blocks);
         mover.each(&mut self.blocks, |block, mover| {

@@ -79,7 +79,7 @@ pub use collection::{Change, Collection, Kind, MEMBER_BYTES, Open};
 pub use counts::Count;
 pub use database::Databases;
 pub use entry::{EntryRef, Taken};
-pub use garbage::Garbage;
+pub use garbage::{Garbage, LARGE_VALUE_BYTES};
 pub use hash::{Hash, HashChange, HashRef};
 pub use item::{Item, OwnedItem};
 pub use janitor::Janitor;

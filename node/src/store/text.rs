@@ -24,7 +24,7 @@ pub enum Text {
 }
 
 /// What clones share.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Long {
     /// The string.
     Whole(Box<[u8]>),

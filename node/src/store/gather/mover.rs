@@ -3,8 +3,8 @@
 //! For: counting what is used of each page, copying each kind of allocation, and going on where it got tired.
 //! Not here: when that is worth while (`gather`); what a value consists of, which each says itself.
 //!
-//! Nothing but addresses changes. Nothing has to be known of the allocator but the sizes of its pages; if they are others,
-//! or other things stand there too, something is moved in vain.
+//! Moving changes nothing but addresses. Nothing has to be known of the allocator but the size of its pages; if that is
+//! another, or other things stand there too, something is moved in vain.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::take;
@@ -21,8 +21,7 @@ use crate::store::allocator::{SHORT_BYTES_MAX, fitting};
 const LOOK_BYTES: usize = 512;
 /// The same of a name that is searched for among others.
 const SEARCHED_BYTES: usize = 64;
-/// What an allocator can give back or use for other sizes: that much, as a power of two. (A page of mimalloc, or a part of
-/// one with large blocks.)
+/// What an allocator can give back or use for other sizes: that much, as a power of two. A slab, or a page of mimalloc.
 const PAGE_BITS: u32 = 16;
 /// A page of which less is used is to be left, bytes. Eviction thins all pages out alike, so nothing is given back until
 /// they have lost the rest: with a quarter that is more than a node may be above its limit. And from there on mimalloc
@@ -48,7 +47,7 @@ impl<T: Scattered, V> Scattered for (T, V) {
 pub struct Mover {
     /// Bytes that are used of pages, by their numbers.
     used: HashMap<usize, usize, RandomState>,
-    has_counted: bool,
+    errand: Errand,
     /// Looks until it is tired.
     left: usize,
     /// The loops in which it got tired, the outermost last. It sees nothing on its way out of them, and back in.
@@ -56,6 +55,15 @@ pub struct Mover {
     is_leaving: bool,
     /// Loops that were met so far in the present item.
     loops: usize,
+}
+
+/// What a mover does with what it is shown.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Errand {
+    #[default]
+    Count,
+    Move,
+    Separate,
 }
 
 /// Where a loop goes on.
@@ -67,6 +75,11 @@ struct Stop {
 }
 
 impl Mover {
+    /// Gives the clone of a collection blocks and items of its own: what two have in common cannot be moved.
+    pub fn separate(clone: &mut impl Scattered) {
+        Self { errand: Errand::Separate, left: usize::MAX, ..Self::default() }.visit(Some(clone));
+    }
+
     /// Goes through something, from where it got tired; true if it has come to the end. What has changed meanwhile may be
     /// left out, or seen twice.
     pub(super) fn visit(&mut self, whole: Option<&mut impl Scattered>) -> bool {
@@ -105,7 +118,7 @@ impl Mover {
 
     /// All is counted.
     pub(super) fn begin_moving(&mut self) {
-        self.has_counted = true;
+        self.errand = Errand::Move;
     }
 
     /// What is used of each page in which it knows of something, bytes.
@@ -127,13 +140,16 @@ impl Mover {
         place: impl Fn(&T) -> *const P,
         copy: impl FnOnce(&mut T) -> T,
     ) {
-        if !self.trail.is_empty() || !(1..=SHORT_BYTES_MAX).contains(&bytes) {
+        if self.errand == Errand::Separate
+            || !self.trail.is_empty()
+            || !(1..=SHORT_BYTES_MAX).contains(&bytes)
+        {
             return;
         }
         let (bytes, page) = (fitting(bytes), |owner: &T| place(owner).addr() >> PAGE_BITS);
         let used = self.used.entry(page(owner)).or_default();
         self.left = self.left.saturating_sub(1);
-        if !self.has_counted {
+        if self.errand == Errand::Count {
             *used += bytes;
         } else if *used < FULL_BYTES {
             *used = used.saturating_sub(bytes);
@@ -184,8 +200,11 @@ impl Mover {
         value
     }
 
-    /// The same with what is shared, unless somebody else has it.
-    pub fn shared<'s, T: Default>(&mut self, value: &'s mut Arc<T>) -> Option<&'s mut T> {
+    /// The same with what is shared, unless somebody else has it; [`Self::separate`] clones it then.
+    pub fn shared<'s, T: Default + Clone>(&mut self, value: &'s mut Arc<T>) -> Option<&'s mut T> {
+        if self.errand == Errand::Separate {
+            return Some(Arc::make_mut(value));
+        }
         Arc::get_mut(value)?;
         let copy = |value: &mut Arc<T>| Arc::new(take(Arc::get_mut(value).expect("nobody else has it")));
         self.look(value, COUNTS_BYTES + size_of::<T>(), Arc::as_ptr, copy);
@@ -199,7 +218,7 @@ impl Mover {
 
     /// For one of those others: `find` gives the name as its owner has it.
     pub fn same_name<'a>(&mut self, name: &mut Arc<[u8]>, find: impl FnOnce(&[u8]) -> Option<&'a Arc<[u8]>>) {
-        if self.has_counted
+        if self.errand == Errand::Move
             && name.len() < SHORT_BYTES_MAX
             && let Some(found) = find(name)
         {

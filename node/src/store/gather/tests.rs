@@ -52,7 +52,7 @@ fn of_a_partition() {
 }
 
 #[test]
-fn of_each_kind_of_collection() {
+fn of_each_kind_of_collection_and_of_its_copy() {
     for (kind, items) in Kind::ALL.into_iter().flat_map(|kind| [(kind, 3), (kind, 100)]) {
         let [mut value, same] = [(); 2].map(|()| {
             let mut value = kind.empty();
@@ -63,7 +63,12 @@ fn of_each_kind_of_collection() {
             }
             value
         });
+        let mut copy = value.clone();
+        Mover::separate(&mut copy);
+        let counted = copy.heap_bytes();
+        assert_seen(&mut copy, counted);
         assert_seen(&mut value, same.heap_bytes());
+        assert_eq!(copy, same);
         assert_eq!((value.heap_bytes(), &value), (same.heap_bytes(), &same));
     }
 }

@@ -112,9 +112,12 @@ impl Collection for Stream {
 impl Scattered for Stream {
     fn gather(&mut self, mover: &mut Mover) {
         self.blocks.gather_with(mover, |(_, block), mover| {
+            // One that is separated has less room.
+            self.account.take(block);
             if let Some(block) = mover.shared(block) {
                 block.gather(mover);
             }
+            self.account.add(block);
         });
         self.groups.gather_with(mover, |(name, group), mover| {
             mover.slice(name);
