@@ -54,6 +54,18 @@ fn small_collections_are_counted_as_what_they_take() {
 }
 
 #[test]
+fn values_of_some_kilobytes_take_little_more_than_their_length() {
+    // Each is just above a power of two, where sizes in four steps would lose a fifth.
+    for length in [1_080, 2_100, 4_300] {
+        let cluster = Cluster::start_with(1, &["--maxmemory", "256mb"]);
+        let (mut client, empty, keys) =
+            (cluster.client(0), resident_bytes(cluster.pid(0)), 100_000_000 / length);
+        repeat(&mut client, &[&format!("SET # {}", "v".repeat(length))], 0..keys);
+        wait::so("100 MB take less than 115", || resident_bytes(cluster.pid(0)) < empty + 115_000_000);
+    }
+}
+
+#[test]
 fn scripts_and_what_clients_keep_take_a_part_of_the_limit() {
     const LIMIT: u64 = 64 << 20;
     let cluster = Cluster::start_with(1, &["--maxmemory", &LIMIT.to_string()]);

@@ -1,13 +1,21 @@
 //! Where memory comes from, what an allocation takes, and the allocator's housekeeping.
 //!
-//! For: the allocator of the process: mimalloc for short allocations, `space` for long ones, which mimalloc would put into
-//! pages of 512 KiB, or into several of 64 KiB each, so that a third of a cache of web pages was lost. And memory that is
-//! free and still resident: mimalloc takes back what other threads have freed of a thread's memory when the thread asks
-//! for memory of the same size again, which after a time of growth it may never do.
+//! For: the allocator of the process, which is three, by the length of what is asked for. And memory that is free and still
+//! resident, since a thread keeps it for a size that it may never ask for again.
 //! Not here: when that is worth while (`limit`), pages that are nearly free (`gather`), the system's part (`pager`).
+//!
+//! ```text
+//! up to 512 B   mimalloc   four sizes from one power of two to the next, in pages that belong to threads
+//! up to 7 KiB   `pool`     sizes that fill a slab, whose gaps any thread fills
+//! beyond        `space`    by the KiB
+//! ```
+//! Where the system has no addresses for the last two, mimalloc gives all.
 
 mod extents;
 mod pager;
+mod pool;
+mod region;
+mod slabs;
 mod space;
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -15,7 +23,8 @@ use std::alloc::{GlobalAlloc, Layout};
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_option_use_numa_nodes};
 use mimalloc::MiMalloc;
 
-pub use self::pager::{give_back, start_pager};
+pub use self::pager::{give_back, give_gaps_back, split_first_pages, start_pager};
+use self::slabs::Class;
 pub use self::space::keep_within;
 use super::near::LINE_BYTES;
 
@@ -26,52 +35,90 @@ const PAGES_KEPT: mi_option_t = 41;
 /// So many: enough that most of what a thread frees needs no atomic operation.
 const PAGES_KEPT_MAX: std::ffi::c_long = 8;
 
-/// Longer allocations have a space of their own, bytes: up to this length mimalloc fills its pages of 64 KiB with
-/// them, or nearly.
+/// Longer allocations are of the pool, bytes: so are all strings that do not lie in their entries, or nearly.
+const TINY_BYTES_MAX: usize = 512;
+/// Longer allocations have a space of their own, bytes: a slab would have eight of them or fewer.
 pub const SHORT_BYTES_MAX: usize = 7 << 10;
 
 /// The allocator of the process.
 pub struct Allocator;
 
-/// What is aligned to the lines of a cache is read by every request, and stays where there are large pages.
-fn is_long(layout: Layout) -> bool {
-    layout.size() > SHORT_BYTES_MAX && layout.align() < LINE_BYTES
+/// Which of the three an allocation is of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Home {
+    Mimalloc,
+    Pool(Class),
+    Space,
+}
+
+impl Home {
+    /// What is long and aligned to the lines of a cache is read by every request, and stays where there are large pages.
+    #[inline]
+    fn wanted(layout: Layout) -> Self {
+        match layout.size() {
+            ..=TINY_BYTES_MAX => Self::Mimalloc,
+            bytes if bytes <= SHORT_BYTES_MAX && layout.align() <= LINE_BYTES => Self::Pool(Class::of(bytes)),
+            _ if layout.align() < LINE_BYTES => Self::Space,
+            _ => Self::Mimalloc,
+        }
+    }
+
+    #[inline]
+    fn of(place: *const u8, layout: Layout) -> Self {
+        match Self::wanted(layout) {
+            Self::Pool(class) if pool::holds(place) => Self::Pool(class),
+            Self::Space if space::holds(place) => Self::Space,
+            _ => Self::Mimalloc,
+        }
+    }
+}
+
+/// Memory of the pool or of the space; `None` if mimalloc has to give it.
+#[inline]
+fn take(layout: Layout) -> Option<*mut u8> {
+    match Home::wanted(layout) {
+        Home::Mimalloc => None,
+        Home::Pool(class) => pool::take(class),
+        Home::Space => space::take(layout.size()),
+    }
+}
+
+/// mimalloc has given so many bytes at this place, which is returned.
+#[inline]
+fn noted(place: *mut u8, bytes: usize) -> *mut u8 {
+    if bytes <= TINY_BYTES_MAX {
+        pager::TINY.note(place);
+    }
+    place
 }
 
 #[expect(unsafe_code, reason = "the trait of allocators is unsafe")]
-// SAFETY: both allocators give memory that is nobody's, and a place tells from which one it is.
+// SAFETY: all three give memory that is nobody's, and a place tells from which one it is.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        if is_long(layout)
-            && let Some(place) = space::take(layout.size())
-        {
-            return place;
-        }
         // SAFETY: as the caller says.
-        pager::note(unsafe { MiMalloc.alloc(layout) }, layout.size())
+        take(layout).unwrap_or_else(|| noted(unsafe { MiMalloc.alloc(layout) }, layout.size()))
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if is_long(layout)
-            && let Some(place) = space::take(layout.size())
-        {
+        if let Some(place) = take(layout) {
             // SAFETY: so many bytes were taken.
             unsafe { place.write_bytes(0, layout.size()) };
             return place;
         }
         // SAFETY: as the caller says.
-        pager::note(unsafe { MiMalloc.alloc_zeroed(layout) }, layout.size())
+        noted(unsafe { MiMalloc.alloc_zeroed(layout) }, layout.size())
     }
 
     #[inline]
     unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
-        if is_long(layout) && space::holds(place) {
-            space::give(place, layout.size());
-        } else {
-            // SAFETY: as the caller says; what is not from the space is from there.
-            unsafe { MiMalloc.dealloc(place, layout) }
+        match Home::of(place, layout) {
+            // SAFETY: as the caller says.
+            Home::Mimalloc => unsafe { MiMalloc.dealloc(place, layout) },
+            Home::Pool(class) => pool::give(place, class),
+            Home::Space => space::give(place, layout.size()),
         }
     }
 
@@ -79,32 +126,48 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn realloc(&self, place: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
         // SAFETY: as the caller says.
         let wanted = unsafe { Layout::from_size_align_unchecked(bytes, layout.align()) };
-        let is_held = is_long(layout) && space::holds(place);
-        // mimalloc would keep all of what shrinks by less than half, and nobody would count that.
-        if !is_held && !is_long(wanted) && fitting(bytes) >= fitting(layout.size()) {
-            // SAFETY: as the caller says; what is not from the space is from there.
-            return pager::note(unsafe { MiMalloc.realloc(place, layout, bytes) }, bytes);
-        }
-        if is_held && is_long(wanted) && space::resize(place, layout.size(), bytes) {
-            return place;
-        }
-        // SAFETY: both places have as many bytes as are copied, and the old one is as the caller says.
-        unsafe {
-            let moved = self.alloc(wanted);
-            if !moved.is_null() {
-                moved.copy_from_nonoverlapping(place, layout.size().min(bytes));
-                self.dealloc(place, layout);
+        match (Home::of(place, layout), Home::wanted(wanted)) {
+            // It would keep all of what shrinks by less than half, and nobody would count that.
+            (Home::Mimalloc, Home::Mimalloc) if fitting(bytes) >= fitting(layout.size()) => {
+                // SAFETY: as the caller says.
+                noted(unsafe { MiMalloc.realloc(place, layout, bytes) }, bytes)
             }
-            moved
+            (Home::Pool(old), Home::Pool(new)) if old == new => place,
+            (Home::Space, Home::Space) if space::resize(place, layout.size(), bytes) => place,
+            // SAFETY: both places have as many bytes as are copied, and the old one is as the caller says.
+            _ => unsafe {
+                let moved = self.alloc(wanted);
+                if !moved.is_null() {
+                    moved.copy_from_nonoverlapping(place, layout.size().min(bytes));
+                    self.dealloc(place, layout);
+                }
+                moved
+            },
         }
     }
 }
 
-/// What an allocation of so many bytes takes, which is the next size of which nothing is lost: a multiple of 16, in four
-/// steps from one power of two to the next; whole KiB for long ones.
+/// What an allocation of so many bytes takes, which is the next size of which nothing is lost.
 #[must_use]
 #[inline]
 pub fn fitting(bytes: usize) -> usize {
+    if (TINY_BYTES_MAX + 1..=SHORT_BYTES_MAX).contains(&bytes) && pool::exists() {
+        Class::of(bytes).bytes()
+    } else {
+        next_step(bytes)
+    }
+}
+
+/// Such a size for what grows, and would move all the time if it took each of them.
+#[must_use]
+#[inline]
+pub fn roomy(bytes: usize) -> usize {
+    fitting(next_step(bytes))
+}
+
+/// A multiple of 16, in four steps from one power of two to the next; whole KiB for long ones.
+#[inline]
+fn next_step(bytes: usize) -> usize {
     let step: usize = match bytes {
         0..=64 => 16,
         65..=SHORT_BYTES_MAX => 1 << ((bytes - 1).ilog2() - 2),
@@ -134,6 +197,7 @@ pub fn kept_bytes() -> u64 {
 pub fn tidy() {
     // SAFETY: it may be called at any time on any thread, and touches nothing that is in use.
     unsafe { mi_collect(false) };
+    pool::clear_stocks();
     give_back();
 }
 
@@ -146,26 +210,4 @@ pub fn share_gaps() {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    #[expect(unsafe_code, reason = "see above")]
-    fn the_options_are_those_that_are_meant() {
-        // SAFETY: it reads a number.
-        let get = |option| unsafe { libmimalloc_sys::mi_option_get(option) };
-        let (delay_ms, kept) = (get(PURGE_DELAY), [PAGES_KEPT, PAGES_KEPT + 1].map(get));
-        assert!([[-1, 32], [PAGES_KEPT_MAX, 32]].contains(&kept), "{kept:?}");
-        assert_eq!(delay_ms, 1000);
-    }
-
-    #[test]
-    #[expect(unsafe_code, reason = "see above")]
-    fn what_is_taken_is_what_the_allocator_gives() {
-        for bytes in 1..=SHORT_BYTES_MAX {
-            // SAFETY: it computes a number.
-            let given = unsafe { libmimalloc_sys::mi_good_size(bytes) };
-            assert_eq!(fitting(bytes), given.next_multiple_of(16), "{bytes}");
-        }
-    }
-}
+mod tests;

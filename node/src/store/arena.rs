@@ -7,35 +7,19 @@
 //! and what is allocated and not used is a part of one chunk. An entry lies in one chunk; where the next one does not
 //! fit, a zero ends the chunk.
 
-use std::cell::RefCell;
 use std::ops::Range;
 
-use super::allocator::fitting;
+use super::allocator::{fitting, roomy};
 use super::gather::Mover;
 use super::near;
 
-/// Bytes of a chunk: the allocator has nine of that length in a page of 64 KiB, but only seven of 8 KiB.
+/// Bytes of a chunk: the allocator has nine of that length in a slab.
 const CHUNK_BYTES: usize = 7 << 10;
 /// So many bits of an offset say where in its chunk an entry is.
 const CHUNK_BITS: u32 = CHUNK_BYTES.next_power_of_two().ilog2();
 const IN_CHUNK: usize = (1 << CHUNK_BITS) - 1;
 /// Offsets have so many bits.
 const OFFSET_BITS: u32 = 30;
-
-/// Chunks that a thread keeps for the next arena: those of one segment.
-const SPARE_MAX: usize = 8;
-
-thread_local! {
-    /// Whole chunks of segments that were split. Freed, each would leave a gap of a ninth in its page, which the allocator
-    /// does not fill.
-    static SPARE: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
-}
-
-/// A chunk of so many bytes; it need not hold zeros.
-fn new_chunk(bytes: usize) -> Box<[u8]> {
-    let spare = if bytes == CHUNK_BYTES { SPARE.with_borrow_mut(Vec::pop) } else { None };
-    spare.unwrap_or_else(|| vec![0; bytes].into())
-}
 
 /// Bytes, only ever appended.
 #[derive(Debug, Default)]
@@ -150,7 +134,7 @@ impl Arena {
     fn add_chunk(&mut self, len: usize) {
         let wanted = u32::from(self.expected).max(self.used / 32) as usize;
         let bytes = fitting(len.max(wanted.min(CHUNK_BYTES)));
-        let chunk = new_chunk(bytes);
+        let chunk = vec![0; bytes].into();
         if self.first.is_empty() {
             self.first = chunk;
         } else {
@@ -174,7 +158,7 @@ impl Arena {
                     }
                     self.add_chunk(len);
                 } else if wanted > chunk.len() {
-                    let mut larger = new_chunk(fitting(wanted));
+                    let mut larger = Box::<[u8]>::from(vec![0; roomy(wanted)]);
                     larger[..used].copy_from_slice(&chunk[..used]);
                     let more = larger.len() - chunk.len();
                     *chunk = larger;
@@ -244,19 +228,13 @@ impl Arena {
         self.more = more.into();
         (self.last, self.used, self.bookmark) = (last as u32, used as u32, 0);
         // As much room as a new one would have.
-        let fits = fitting((last + used / 32).min(CHUNK_BYTES));
+        let fits = roomy((last + used / 32).min(CHUNK_BYTES));
         let chunk = self.chunk_mut(count - 1);
         if fits < chunk.len() {
             let less = chunk.len() - fits;
             *chunk = chunk[..fits].into();
             self.allocated -= less as u32;
         }
-    }
-
-    /// Leaves its whole chunks to the arenas that grow next on this thread.
-    pub(super) fn hand_on(self) {
-        let whole = [self.first].into_iter().chain(self.more).filter(|chunk| chunk.len() == CHUNK_BYTES);
-        SPARE.with_borrow_mut(|spare| spare.extend(whole.take(SPARE_MAX - spare.len())));
     }
 
     /// Moves chunks that are scattered.
@@ -281,30 +259,6 @@ impl Arena {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_fit_and_lose_little() {
-        for bytes in 1..=CHUNK_BYTES {
-            let size = fitting(bytes);
-            assert!(size >= bytes && size < bytes + 16.max(bytes / 4 + 1), "{bytes}: {size}");
-            assert_eq!(fitting(size), size);
-        }
-        assert_eq!([65, 80, 81, 129, 5000, 8192].map(fitting), [80, 80, 96, 160, 5120, 8192]);
-    }
-
-    #[test]
-    fn a_few_chunks_are_handed_on_and_what_stood_in_them_is_no_entry() {
-        let mut old = Arena::default();
-        (0..200).for_each(|_| old.push(500).1.fill(7));
-        let chunks = [old.at(0).as_ptr(), old.at((SPARE_MAX - 1) << CHUNK_BITS).as_ptr()];
-        old.hand_on();
-        let mut new = Arena::with_room(200 * 500);
-        let offsets: Vec<usize> = (0..200).map(|_| new.push(400).0).collect();
-        assert_eq!([new.at((SPARE_MAX - 1) << CHUNK_BITS).as_ptr(), new.at(0).as_ptr()], chunks);
-        assert!(SPARE.with_borrow(Vec::is_empty));
-        offsets.iter().for_each(|&offset| new.at_mut(offset)[0] = 1);
-        assert!(std::iter::successors(new.next(0), |offset| new.next(offset + 400)).eq(offsets));
-    }
 
     #[test]
     fn entries_are_found_in_order_and_where_they_were_put() {

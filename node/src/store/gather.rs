@@ -79,6 +79,7 @@ async fn round(node: &Node) -> bool {
     walk(node, &mut mover).await;
     // What was left belongs to the threads that had asked for it.
     node.executor().on_each(allocator::tidy);
+    allocator::give_gaps_back();
     mover.pages().count() <= pages - pages.div_ceil(LEFT_PART)
 }
 

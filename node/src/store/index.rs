@@ -13,7 +13,7 @@
 
 use wide::u8x16;
 
-use super::allocator::fitting;
+use super::allocator::roomy;
 use super::gather::Mover;
 use super::near;
 
@@ -22,7 +22,7 @@ const SLOTS: usize = 12;
 /// A place is the number of a group, and that of a slot in so many low bits.
 const SLOT_BITS: u32 = 4;
 const GROUP_BYTES: usize = size_of::<Group>();
-/// References for which an index of 5 KiB has room: few indexes ever have more.
+/// References that need an index of 5 KiB: few indexes ever have more.
 pub(super) const REFERENCES_MAX: usize = 840;
 
 /// Where an entry begins.
@@ -92,7 +92,7 @@ pub(super) struct Index {
 impl Index {
     /// With room for so many references.
     pub(super) fn with_room(len: usize) -> Self {
-        let groups = fitting((2 * len).div_ceil(2 * SLOTS - 3) * GROUP_BYTES) / GROUP_BYTES;
+        let groups = roomy((2 * len).div_ceil(2 * SLOTS - 3) * GROUP_BYTES) / GROUP_BYTES;
         Self { groups: vec![Group::default(); groups].into(), len: 0 }
     }
 

@@ -9,14 +9,14 @@
 
 use std::ops::Range;
 
-use super::allocator::fitting;
+use super::allocator::roomy;
 use super::equal::are_equal;
 use super::gather::Mover;
 use super::workbench::trim;
 
 /// What is found by its name among so many takes no longer than in a hash table that is not in the processor's caches.
 const FLAT_GROUPS_MAX: usize = 32;
-/// About so many bytes: above that the allocator rounds up by nearly as much as a table takes.
+/// About so many bytes: above that its room is rounded up by nearly as much as a table takes.
 const FLAT_BYTES_MAX: usize = 1 << 10;
 
 /// Are so many named groups of items, of so many bytes, few enough to be kept *flat*: packed, in place of a hash table,
@@ -339,7 +339,7 @@ impl Packed {
         let (end, total) = (self.bytes.len(), self.bytes.len() - old + new);
         if new > old {
             if total > self.bytes.capacity() {
-                self.bytes.reserve_exact(fitting(total) - end);
+                self.bytes.reserve_exact(roomy(total) - end);
             }
             self.bytes.resize(total, 0);
             self.bytes.copy_within(at + old..end, at + new);

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::mem::{replace, take};
 
-use super::allocator::fitting;
+use super::allocator::roomy;
 use super::collection::Kind;
 use super::hash::{Hash, SmallHash};
 use super::int_set::IntSetRef;
@@ -74,7 +74,7 @@ pub(super) fn keep(mut value: Value) -> Value {
 /// The same for a buffer that may be lent, or have been doubled since.
 pub(super) fn keep_buffer(buffer: &mut Vec<u8>) {
     if is_lent(buffer) || buffer.capacity() == 2 * BUFFER_BYTES {
-        let mut own = Vec::with_capacity(fitting(buffer.len()));
+        let mut own = Vec::with_capacity(roomy(buffer.len()));
         own.extend_from_slice(buffer);
         let old = replace(buffer, own);
         if is_lent(&old) {

@@ -9,22 +9,50 @@ const FILLED_BYTES: u64 = 64 << 20;
 
 #[test]
 fn streams_their_groups_and_deadlines_of_fields_are_moved_together() {
-    let _alone = alone();
     let fields = |value: &str| String::from_iter((0..40).map(|field| format!(" field{field}{value}")));
-    let shapes: [&[&str]; 2] = [
-        &["XADD # * a b", "XGROUP CREATE # g 0", "XREADGROUP GROUP g c STREAMS # >"],
+    thin_out(&["XADD # * a b", "XGROUP CREATE # g 0", "XREADGROUP GROUP g c STREAMS # >"], &["#"]);
+    thin_out(
         &[&format!("HSET #{}", fields(" v")), &format!("HEXPIRE # 1000 FIELDS 40{}", fields(""))],
-    ];
-    for lines in shapes {
-        let cluster = Cluster::start_with(1, &["--maxmemory", "120mb"]);
-        let (mut client, mut keys, empty) = (cluster.client(0), 0, resident_bytes(cluster.pid(0)));
-        while client.figure("used_memory_dataset") < FILLED_BYTES {
-            repeat(&mut client, lines, keys..keys + 1_000);
-            keys += 1_000;
-        }
-        repeat(&mut client, &["DEL #1 #2 #3 #4 #5 #6 #7 #8 #9"], 0..keys / 10);
-        wait::so("the tenth that is left takes less than a third", || {
-            resident_bytes(cluster.pid(0)) < empty + FILLED_BYTES / 3
-        });
+        &["#"],
+    );
+}
+
+#[test]
+fn values_that_have_a_copy_are_moved_together() {
+    let value = "v".repeat(2000);
+    for write in ["SET {#}", "XADD {#} * field", "HSET {#} field"] {
+        thin_out(&[&format!("{write} {value}"), "COPY {#} {#}copy"], &["{#}", "{#}copy"]);
     }
+}
+
+#[test]
+fn a_script_among_values_that_are_gone_keeps_little_of_their_room() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory", "256mb", "--threads", "1"]);
+    let (mut client, empty, text) = (cluster.client(0), resident_bytes(cluster.pid(0)), "v".repeat(2000));
+    for number in 0..FILLED_BYTES as usize / (30 * text.len()) {
+        repeat(&mut client, &[&format!("SET {number}:# {text}")], 0..30);
+        repeat(&mut client, &[&format!("SCRIPT LOAD --#{text}")], number..number + 1);
+    }
+    repeat(&mut client, &["FLUSHALL"], 0..1);
+    wait::so("less than a third is left", || resident_bytes(cluster.pid(0)) < empty + FILLED_BYTES / 3);
+}
+
+/// Fills a node by these lines, and deletes nine tenths of the keys with these names.
+fn thin_out(lines: &[&str], names: &[&str]) {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory", "120mb"]);
+    let (mut client, mut keys, empty) = (cluster.client(0), 0, resident_bytes(cluster.pid(0)));
+    while client.figure("used_memory_dataset") < FILLED_BYTES {
+        repeat(&mut client, lines, keys..keys + 1_000);
+        keys += 1_000;
+    }
+    for name in names {
+        let nine =
+            String::from_iter((1..10).map(|digit| format!(" {}", name.replace('#', &format!("#{digit}")))));
+        repeat(&mut client, &[&format!("DEL{nine}")], 0..keys / 10);
+    }
+    wait::so("the tenth that is left takes less than a third", || {
+        resident_bytes(cluster.pid(0)) < empty + FILLED_BYTES / 3
+    });
 }

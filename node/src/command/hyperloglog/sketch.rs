@@ -17,7 +17,7 @@ use std::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::marks::{MARK_BYTES, Mark, Marks};
-use crate::store::allocator::fitting;
+use crate::store::allocator::roomy;
 
 /// Number of registers.
 pub const REGISTERS: usize = 1 << 14;
@@ -356,7 +356,7 @@ fn raise_sparse(
         return Ok(true);
     }
     let (len, sketch) = (sketch.len(), sketch.to_mut());
-    sketch.reserve_exact(fitting(sketch.len() + parts.len()) - sketch.len());
+    sketch.reserve_exact(roomy(sketch.len() + parts.len()) - sketch.len());
     sketch.splice(at..at + run.bytes, parts);
     join(sketch, before);
     marks.follow(before..at + RUN_BYTES_MAX * (JOIN_STEPS + 1), sketch.len() as isize - len as isize);

@@ -2,31 +2,23 @@
 //!
 //! For: taking it by the KiB, and giving it back to the system as soon as much of it is free: so what is resident is what
 //! is taken, however lengths change.
-//! Not here: which room is free (`extents`), short allocations.
-//!
-//! Addresses are reserved once for all that will ever be needed, which costs nothing; they become memory a step at a time.
+//! Not here: which room is free (`extents`), its addresses (`region`), short allocations.
 
-use std::ptr;
-use std::sync::atomic::{
-    AtomicPtr, AtomicUsize,
-    Ordering::{Acquire, Relaxed, Release},
-};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard};
 
-use rustix::mm::{Advice, MapFlags, MprotectFlags, ProtFlags, madvise, mmap_anonymous, mprotect, munmap};
+use rustix::mm::Advice;
 use rustix::param::page_size;
 
 use super::extents::{Extents, Kind, Spare, Unit};
 use super::pager;
+use super::region::{REGION_BYTES, Region};
 use crate::executor::{self, pause_in_freeing, worker};
 
 /// What is taken is a multiple of that, and begins at one.
 pub const UNIT_BYTES: usize = 1 << 10;
-/// Addresses that are wanted; where the system has fewer, a half of them, and so on.
-const SPACE_BYTES: usize = 1 << 40;
+/// Fewer addresses are not worth while.
 const SPACE_BYTES_MIN: usize = 1 << 30;
-/// Addresses that become memory at once.
-const STEP_BYTES: usize = 64 << 20;
 /// Free memory that is kept: this part of what is taken, and so many bytes at least. While values of many lengths come and
 /// go, gaps of some 5 % are never filled, and with this part a tenth of what is written needs new memory.
 const KEPT_PART: usize = 24;
@@ -40,9 +32,8 @@ const GIVEN_BYTES_MAX: usize = 4 << 20;
 /// Where more is to be given back than this, which takes a millisecond, a worker leaves all of it to the pager.
 const WORKER_BYTES_MAX: usize = 8 << 20;
 
-/// Where the space begins, once it is reserved, and its bytes; what is known of its units lies before it.
-static BEGIN: AtomicPtr<u8> = AtomicPtr::new(ptr::null_mut());
-static LENGTH: AtomicUsize = AtomicUsize::new(0);
+/// With large pages more would be resident than is taken.
+static REGION: Region<Unit, UNIT_BYTES> = Region::new(SPACE_BYTES_MIN, Advice::LinuxNoHugepage);
 static EXTENTS: Mutex<Extents<'static>> = Mutex::new(Extents::new());
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
 /// What is taken and what is kept free should be no more than that together, bytes.
@@ -54,11 +45,6 @@ fn lock() -> MutexGuard<'static, Extents<'static>> {
 
 fn units(bytes: usize) -> u32 {
     bytes.div_ceil(UNIT_BYTES) as u32
-}
-
-/// Bytes that are known of the units of so many.
-const fn table_bytes(bytes: usize) -> usize {
-    bytes / UNIT_BYTES * size_of::<Unit>()
 }
 
 /// Bytes that are taken.
@@ -78,13 +64,12 @@ fn count(taken: u32, given: u32) {
 
 /// Is this address in the space?
 pub fn holds(place: *const u8) -> bool {
-    let length = LENGTH.load(Acquire);
-    place.addr().wrapping_sub(BEGIN.load(Relaxed).addr()) < length
+    REGION.holds(place)
 }
 
 /// Memory for so many bytes, or none: then others have to give some.
 pub fn take(bytes: usize) -> Option<*mut u8> {
-    if bytes > SPACE_BYTES {
+    if bytes > REGION_BYTES {
         return None;
     }
     let length = units(bytes);
@@ -92,17 +77,17 @@ pub fn take(bytes: usize) -> Option<*mut u8> {
     let start = match extents.take(length) {
         Some(start) => start,
         None => {
-            grow(&mut extents, bytes)?;
+            grow(&mut extents, length)?;
             extents.take(length)?
         }
     };
     count(length, 0);
     keep_below_ceiling(extents);
-    Some(BEGIN.load(Relaxed).wrapping_add(start as usize * UNIT_BYTES))
+    Some(REGION.at(start as usize * UNIT_BYTES))
 }
 
 fn unit_at(place: *const u8) -> u32 {
-    ((place.addr() - BEGIN.load(Relaxed).addr()) / UNIT_BYTES) as u32
+    (REGION.offset_of(place) / UNIT_BYTES) as u32
 }
 
 /// Gives back what was taken for so many bytes.
@@ -116,7 +101,7 @@ pub fn give(place: *const u8, bytes: usize) {
 
 /// Makes what was taken for `old` bytes fit `new` ones where it is; false if there is no room.
 pub fn resize(place: *const u8, old: usize, new: usize) -> bool {
-    if new > SPACE_BYTES {
+    if new > REGION_BYTES {
         return false;
     }
     let (start, old, new) = (unit_at(place), units(old), units(new));
@@ -142,6 +127,11 @@ pub fn resize(place: *const u8, old: usize, new: usize) -> bool {
 pub fn keep_within(bytes: u64) {
     CEILING.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
     keep_below_ceiling(lock());
+}
+
+/// Is too much resident, so that nothing may be kept free?
+pub fn is_at_ceiling() -> bool {
+    taken() >= CEILING.load(Relaxed)
 }
 
 fn keep_below_ceiling(extents: MutexGuard<'static, Extents<'static>>) {
@@ -189,170 +179,23 @@ fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
 fn forget(spare: &Spare) -> bool {
     let page = page_size();
     let bytes = |unit: u32| unit as usize * UNIT_BYTES;
-    let begin = (bytes(spare.used.start) / page * page).max(bytes(spare.whole.start).next_multiple_of(page));
-    let end = bytes(spare.used.end).next_multiple_of(page).min(bytes(spare.whole.end) / page * page);
-    if begin >= end {
-        return true;
-    }
-    let place = BEGIN.load(Relaxed).wrapping_add(begin).cast();
+    let begin = (bytes(spare.used.start) / page * page).max(bytes(spare.whole.start));
+    let end = bytes(spare.used.end).next_multiple_of(page).min(bytes(spare.whole.end));
     // SAFETY: these pages belong to nothing but free extents that were taken out of their lists.
-    unsafe { madvise(place, end - begin, Advice::LinuxDontNeed) }.is_ok()
+    unsafe { REGION.forget(begin..end) }
 }
 
-/// Makes memory of more addresses, for so many bytes at least.
+/// Makes memory of more addresses, for so many units at least beside the first, which is never free.
 #[expect(unsafe_code, reason = "asking the system for memory has no safe face")]
-fn grow(extents: &mut Extents<'static>, bytes: usize) -> Option<()> {
-    if BEGIN.load(Relaxed).is_null() {
-        reserve()?;
-    }
-    let old = extents.len() as usize * UNIT_BYTES;
-    let new = (old + bytes + UNIT_BYTES).next_multiple_of(STEP_BYTES);
-    if new > LENGTH.load(Relaxed) {
-        return None;
-    }
-    let begin = BEGIN.load(Relaxed);
-    let table = begin.wrapping_sub(table_bytes(LENGTH.load(Relaxed)));
-    for (place, from, to) in [(begin, old, new), (table, table_bytes(old), table_bytes(new))] {
-        let (place, length) = (place.wrapping_add(from).cast(), to - from);
-        // SAFETY: this part of what was reserved was never used.
-        unsafe {
-            mprotect(place, length, MprotectFlags::READ | MprotectFlags::WRITE).ok()?;
-            // With pages of 2 MiB more would be resident than is taken. Not every system has them.
-            let _ = madvise(place, length, Advice::LinuxNoHugepage);
-        }
-    }
-    // SAFETY: as many units were made memory just now or before, and zeros are units; only `extents` has them.
-    extents.grow(unsafe { std::slice::from_raw_parts_mut(table.cast(), new / UNIT_BYTES) });
+fn grow(extents: &mut Extents<'static>, units: u32) -> Option<()> {
+    // SAFETY: zeros are a unit, and only `extents` has the records, whose place these take.
+    extents.grow(unsafe { REGION.grow(extents.len() as usize + units as usize + 1) }?);
     Some(())
 }
 
-/// Reserves addresses, if the system has any.
-#[expect(unsafe_code, reason = "asking the system for addresses has no safe face")]
-fn reserve() -> Option<()> {
-    let mut bytes = SPACE_BYTES;
-    while bytes >= SPACE_BYTES_MIN {
-        let (all, flags) = (table_bytes(bytes) + bytes, MapFlags::PRIVATE | MapFlags::NORESERVE);
-        // Where addresses are scarce, as many are left to others.
-        let others = if bytes < SPACE_BYTES { all } else { 0 };
-        // SAFETY: the system chooses where, and what is given back at once was never used.
-        let reserved = unsafe {
-            let place = mmap_anonymous(ptr::null_mut(), all + others, ProtFlags::empty(), flags);
-            place.and_then(|place| {
-                if others > 0 {
-                    munmap(place.wrapping_byte_add(all), others).map(|()| place)
-                } else {
-                    Ok(place)
-                }
-            })
-        };
-        if let Ok(place) = reserved {
-            BEGIN.store(place.cast::<u8>().wrapping_add(table_bytes(bytes)), Relaxed);
-            LENGTH.store(bytes, Release);
-            return Some(());
-        }
-        bytes /= 2;
-    }
-    None
-}
-
 #[cfg(test)]
-mod tests {
-    use std::alloc::{GlobalAlloc, Layout};
-
-    use rand::RngExt;
-
-    use super::super::{Allocator, SHORT_BYTES_MAX};
-    use super::*;
-
-    const LONGEST: usize = 3 << 20;
-
-    /// An allocation that is full of one byte.
-    struct Piece {
-        place: *mut u8,
-        layout: Layout,
-        filling: u8,
-    }
-
-    #[expect(unsafe_code, reason = "what an allocator gives has no safe face")]
-    impl Piece {
-        fn new(bytes: usize, is_zeroed: bool) -> Self {
-            let layout = Layout::from_size_align(bytes, 8).unwrap();
-            // SAFETY: it has a length.
-            let place =
-                unsafe { if is_zeroed { Allocator.alloc_zeroed(layout) } else { Allocator.alloc(layout) } };
-            assert!(!place.is_null() && place.addr().is_multiple_of(layout.align()));
-            assert_eq!(holds(place), bytes > SHORT_BYTES_MAX);
-            let mut piece = Self { place, layout, filling: 0 };
-            if is_zeroed {
-                piece.check();
-            }
-            piece.fill(rand::rng().random());
-            piece
-        }
-
-        fn bytes(&mut self) -> &mut [u8] {
-            // SAFETY: it was allocated with this length, and is written as a whole before it is read, or was zeroed.
-            unsafe { std::slice::from_raw_parts_mut(self.place, self.layout.size()) }
-        }
-
-        fn fill(&mut self, filling: u8) {
-            self.filling = filling;
-            self.bytes().fill(filling);
-        }
-
-        fn check(&mut self) {
-            let filling = self.filling;
-            assert!(self.bytes().iter().all(|byte| *byte == filling), "nobody else wrote here");
-        }
-
-        fn resize(&mut self, bytes: usize) {
-            let (old, layout) = (self.layout.size(), Layout::from_size_align(bytes, 8).unwrap());
-            // SAFETY: it was allocated with this layout.
-            self.place = unsafe { Allocator.realloc(self.place, self.layout, bytes) };
-            self.layout = layout;
-            let filling = self.filling;
-            assert!(self.bytes()[..old.min(bytes)].iter().all(|byte| *byte == filling), "it is moved whole");
-            self.fill(filling.wrapping_add(1));
-        }
-    }
-
-    impl Drop for Piece {
-        #[expect(unsafe_code, reason = "see above")]
-        fn drop(&mut self) {
-            // SAFETY: it was allocated with this layout.
-            unsafe { Allocator.dealloc(self.place, self.layout) }
-        }
-    }
-
-    fn length() -> usize {
-        let mut random = rand::rng();
-        let most = [100, 2 * SHORT_BYTES_MAX, 200_000, LONGEST][random.random_range(0..4)];
-        random.random_range(1..most)
-    }
-
-    #[test]
-    fn what_threads_take_is_theirs_alone_and_is_given_back() {
-        std::thread::scope(|scope| {
-            for _ in 0..4 {
-                scope.spawn(|| {
-                    let mut pieces: Vec<Piece> = Vec::new();
-                    for _ in 0..1500 {
-                        let at = rand::rng().random_range(0..40);
-                        match (pieces.get_mut(at), rand::rng().random_range(0..3)) {
-                            (None, step) => pieces.push(Piece::new(length(), step == 0)),
-                            (Some(piece), 0) => piece.resize(length()),
-                            (Some(piece), _) => {
-                                piece.check();
-                                pieces.swap_remove(at);
-                            }
-                        }
-                    }
-                    pieces.iter_mut().for_each(Piece::check);
-                });
-            }
-        });
-        let extents = lock();
-        assert_eq!(extents.free(), extents.len() as usize - 1, "nothing is left taken");
-        assert!(extents.used() * UNIT_BYTES <= KEPT_BYTES_MIN, "and little has memory");
-    }
+pub fn assert_unused() {
+    let extents = lock();
+    assert_eq!(extents.free(), extents.len() as usize - 1, "nothing is left taken");
+    assert!(extents.used() * UNIT_BYTES <= KEPT_BYTES_MIN, "and little has memory");
 }

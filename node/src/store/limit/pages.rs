@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 use crate::admin::process;
+use crate::store::allocator::split_first_pages;
 
 /// Far from the limit is so many bytes below it: what can be written between two looks.
 const FAR_BYTES: u64 = 128 << 20;
@@ -28,6 +29,9 @@ static ARE_ALLOWED: LazyLock<bool> =
 /// To be called before threads begin, with the limit in bytes. With large pages an empty node takes 11 MB more.
 pub fn choose_pages(limit: u64) {
     LargePages::default().follow(0, 0, process::resident_bytes(), limit);
+    if transparent_huge_pages_are_disabled() == Ok(true) {
+        split_first_pages();
+    }
 }
 
 #[derive(Default)]

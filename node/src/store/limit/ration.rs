@@ -21,7 +21,7 @@ const WRITTEN_PART: u64 = 64;
 /// And this part of the limit at least, or so many bytes.
 const LEAST_PART: u64 = 4096;
 const WRITTEN_BYTES_MIN: u64 = 64 << 10;
-/// An allocation that grows is made anew, and takes about so many times what it has grown by (`allocator::fitting`).
+/// An allocation that grows is made anew, and takes about so many times what it has grown by (`allocator::roomy`).
 const MOVED_TIMES: usize = 8;
 /// Patience lasts so much longer while gaps are being closed and the ceiling is kept: well below the time of a request.
 const PATIENCE_TIMES: u32 = 3;

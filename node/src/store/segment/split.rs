@@ -50,7 +50,6 @@ impl Segment {
             let hash = position.table_hash();
             halves[position.prefix(depth) & 1].adopt(seed, hash, &mut self, offset);
         }
-        self.arena.hand_on();
         halves
     }
 
