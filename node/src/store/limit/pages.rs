@@ -26,7 +26,7 @@ const GROWTH_BYTES: u64 = 256 << 10;
 static ARE_ALLOWED: LazyLock<bool> =
     LazyLock::new(|| !cfg!(feature = "sim") && transparent_huge_pages_are_disabled() == Ok(false));
 
-/// To be called before threads begin, with the limit in bytes. With large pages an empty node takes 11 MB more.
+/// To be called before threads begin, with the limit in bytes. With large pages an empty node takes 18 MB more.
 pub fn choose_pages(limit: u64) {
     LargePages::default().follow(0, 0, process::resident_bytes(), limit);
     if transparent_huge_pages_are_disabled() == Ok(true) {
