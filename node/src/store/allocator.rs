@@ -25,6 +25,7 @@ use mimalloc::MiMalloc;
 
 pub use self::pager::{give_back, give_gaps_back, split_first_pages, start_pager};
 use self::slabs::Class;
+pub(super) use self::slabs::SLAB_BYTES;
 pub use self::space::keep_within;
 use super::near::LINE_BYTES;
 
@@ -114,11 +115,13 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline]
     unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
-        match Home::of(place, layout) {
-            // SAFETY: as the caller says.
-            Home::Mimalloc => unsafe { MiMalloc.dealloc(place, layout) },
-            Home::Pool(class) => pool::give(place, class),
-            Home::Space => space::give(place, layout.size()),
+        // SAFETY: as the caller says.
+        unsafe {
+            match Home::of(place, layout) {
+                Home::Mimalloc => MiMalloc.dealloc(place, layout),
+                Home::Pool(class) => pool::give(place, class),
+                Home::Space => space::give(place, layout.size()),
+            }
         }
     }
 
@@ -133,7 +136,8 @@ unsafe impl GlobalAlloc for Allocator {
                 noted(unsafe { MiMalloc.realloc(place, layout, bytes) }, bytes)
             }
             (Home::Pool(old), Home::Pool(new)) if old == new => place,
-            (Home::Space, Home::Space) if space::resize(place, layout.size(), bytes) => place,
+            // SAFETY: as the caller says.
+            (Home::Space, Home::Space) if unsafe { space::resize(place, layout.size(), bytes) } => place,
             // SAFETY: both places have as many bytes as are copied, and the old one is as the caller says.
             _ => unsafe {
                 let moved = self.alloc(wanted);

@@ -106,7 +106,11 @@ pub fn take(class: Class) -> Option<*mut u8> {
 }
 
 /// Gives back what was taken.
-pub fn give(place: *const u8, class: Class) {
+///
+/// # Safety
+/// It is a block of this class that nobody uses any more.
+#[expect(unsafe_code, reason = "the block will be given to another")]
+pub unsafe fn give(place: *const u8, class: Class) {
     let block = REGION.offset_of(place);
     with_stocks(|stocks| stocks[class.number()].give(block)).unwrap_or_else(|| lock(&SLABS).give(block));
 }

@@ -91,7 +91,11 @@ fn unit_at(place: *const u8) -> u32 {
 }
 
 /// Gives back what was taken for so many bytes.
-pub fn give(place: *const u8, bytes: usize) {
+///
+/// # Safety
+/// It was, and nobody uses it any more.
+#[expect(unsafe_code, reason = "its room will be given to another")]
+pub unsafe fn give(place: *const u8, bytes: usize) {
     let start = unit_at(place);
     let mut extents = lock();
     extents.give(start..start + units(bytes), Kind::Used);
@@ -100,7 +104,11 @@ pub fn give(place: *const u8, bytes: usize) {
 }
 
 /// Makes what was taken for `old` bytes fit `new` ones where it is; false if there is no room.
-pub fn resize(place: *const u8, old: usize, new: usize) -> bool {
+///
+/// # Safety
+/// It was taken for so many, and nobody uses more than the new ones if this succeeds.
+#[expect(unsafe_code, reason = "its end may be given to another")]
+pub unsafe fn resize(place: *const u8, old: usize, new: usize) -> bool {
     if new > REGION_BYTES {
         return false;
     }

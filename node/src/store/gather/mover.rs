@@ -15,14 +15,14 @@ use bytes::Bytes;
 use hashbrown::HashTable;
 use smallvec::{Array, SmallVec};
 
-use crate::store::allocator::{SHORT_BYTES_MAX, fitting};
+use crate::store::allocator::{SHORT_BYTES_MAX, SLAB_BYTES, fitting};
 
 /// Bytes that are copied in about the time of a look.
 const LOOK_BYTES: usize = 512;
 /// The same of a name that is searched for among others.
 const SEARCHED_BYTES: usize = 64;
 /// What an allocator can give back or use for other sizes: that much, as a power of two. A slab, or a page of mimalloc.
-const PAGE_BITS: u32 = 16;
+const PAGE_BITS: u32 = SLAB_BYTES.ilog2();
 /// A page of which less is used is to be left, bytes. Eviction thins all pages out alike, so nothing is given back until
 /// they have lost the rest: with a quarter that is more than a node may be above its limit. And from there on mimalloc
 /// offers their gaps to all threads.
