@@ -110,7 +110,7 @@ mod tests {
     fn what_left_a_short_while_ago_is_known_once() {
         let mut ghost = Ghost::default();
         assert_eq!(ghost.take(position(1)).uses(), 0);
-        ghost.note(position(1), Heat::returned(1), 100);
+        ghost.note(position(1), Heat::unseen(2), 100);
         assert_eq!([2, 1, 1].map(|number| ghost.take(position(number)).uses()), [0, 5, 0]);
     }
 
@@ -132,7 +132,7 @@ mod tests {
             ghost.fit(len);
             assert!(ghost.prints.capacity() <= PLACES_KEPT.max(PLACES_EACH_MAX * len), "{len}");
             ghost.note(position(1), Heat::default(), len);
-            assert_eq!(ghost.take(position(1)).uses(), 2);
+            assert_eq!(ghost.take(position(1)).uses(), 3);
         }
     }
 

@@ -16,6 +16,8 @@ const AGES: [u16; 1 << STEP_BITS] = [
     0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 18, 20, 24, 28, 32, 40, 48, 64, 80, 96, 128,
     192, 256, 512, 1024,
 ];
+/// For so many uses it counts that a key was missed. With fewer, a hot set that has moved is followed more slowly.
+const RETURN_USES: u8 = 3;
 /// Each use lets a key stay for so many more lifetimes of one that was never used.
 const LIVES_PER_USE: f32 = 4.5;
 /// From this age on a key that was never used cools ever faster: so a scan pushes out itself.
@@ -40,12 +42,14 @@ impl Heat {
         Self(uses.min(USES_MAX) << STEP_BITS | step as u8)
     }
 
-    /// Of a key that is wanted again after it was evicted with so many uses: that counts as two more.
+    /// Of a key that is wanted again after it was evicted with so many uses: that counts as some more.
     ///
-    /// One that comes too late again and again begins anew. Else all keys of a loop that is larger than the cache would
-    /// end up alike, and each would go just before it is wanted.
+    /// One with the uses of an earlier return, or one more, begins anew: staying longer has not helped it. Else all keys of
+    /// a loop that is larger than the cache would end up alike, and each would go just before it is wanted. That they may
+    /// have been real uses cannot be told, and costs less.
     pub(super) fn returned(uses: u8) -> Self {
-        Self::new((uses + 2) % (USES_MAX + 1), 0)
+        let came_too_late_again = (RETURN_USES..=RETURN_USES + 1).contains(&uses);
+        Self::new(if came_too_late_again { 0 } else { uses + RETURN_USES }, 0)
     }
 
     /// For a copy: its age will be told by its access mark, when a hand first comes by there.
@@ -120,7 +124,7 @@ mod tests {
     #[test]
     fn an_age_is_about_the_rounds_that_have_passed_and_uses_stay() {
         for first in 0..300 {
-            let mut heat = Heat::returned(2);
+            let mut heat = Heat::unseen(4);
             for rounds in 1..=1000 {
                 heat = heat.passed(false, first + rounds);
                 let age = usize::from(AGES[heat.step()]);

@@ -101,6 +101,23 @@ fn a_loop_larger_than_the_cache_leaves_something_in_it() {
 }
 
 #[test]
+fn so_does_one_of_three_times_its_size_where_all_its_keys_are_remembered() {
+    let mut cache = Cache::new(16_384, "allkeys-lru");
+    let hits: usize = (0..24).map(|_| cache.ask(0..6000)).skip(8).sum();
+    // The best that can be is a third.
+    assert!(hits > 16 * 6000 / 11, "{hits}");
+}
+
+#[test]
+fn so_does_one_that_reads_each_key_once_more_at_once() {
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        let mut twice = |number| [(); 2].map(|()| cache.ask(number..number + 1))[0];
+        let hits: Vec<usize> = (0..20).map(|_| (0..2500).map(&mut twice).sum()).collect();
+        assert!(hits[10..].iter().sum::<usize>() > 8000, "{hits:?}");
+    }
+}
+
+#[test]
 fn what_is_wanted_often_survives_a_scan() {
     for mut cache in Cache::of_each_kind("allkeys-lru") {
         for round in 10..40 {
