@@ -141,6 +141,7 @@ impl History {
     }
 
     /// An effect took place at `place`; `None`: everywhere.
+    #[inline]
     pub fn step(&mut self, place: Option<HashPosition>) {
         let Some(last) = self.path.last_mut() else { return };
         last.sequence += 1;

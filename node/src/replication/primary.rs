@@ -100,7 +100,16 @@ impl Primary {
     /// May a command be executed now? Writes need every required copy in step, with room on its link;
     /// reads need to know that nothing unacknowledged can be seen, or what to wait for.
     #[must_use]
+    #[inline]
     pub fn admits(&self, is_write: bool) -> Admission {
+        if self.frozen.is_none() && (!is_write && self.copies.are_settled() || self.are_ready(is_write)) {
+            Admission::Ready
+        } else {
+            Admission::Wait
+        }
+    }
+
+    fn are_ready(&self, is_write: bool) -> bool {
         let is_ready = |copy: &PeerCopy| match &copy.stage {
             Stage::Live { link, sent, .. } if !link.is_broken() => {
                 !is_write || !link.is_full(link.lane_after(*sent))
@@ -110,12 +119,7 @@ impl Primary {
                 !is_write && copy.is_clean
             }
         };
-        let are_ready = || self.copies.iter().all(|copy| !copy.is_required || is_ready(copy));
-        if self.frozen.is_none() && (!is_write && self.copies.are_settled() || are_ready()) {
-            Admission::Ready
-        } else {
-            Admission::Wait
-        }
+        self.copies.iter().all(|copy| !copy.is_required || is_ready(copy))
     }
 
     /// As [`Self::admits`], for keys that expire or are evicted: copies for which that has to wait are marked.

@@ -232,12 +232,12 @@ impl<'a> EntryRef<'a> {
         Inline::read(self.kind(), &self.bytes[at.value..at.end]).value()
     }
 
-    /// Where in the entry its value is, if that is a string as it was set, lies there, and has not ended.
+    /// Where in the entry its value is, if it is that of `key`, and a string as it was set that lies there and has not ended.
     #[inline(always)]
-    pub(super) fn living_string(self, now_ms: u64) -> Option<Range<usize>> {
+    pub(super) fn living_string_of(self, key: &[u8], now_ms: u64) -> Option<Range<usize>> {
         let at = layout(self.bytes);
-        (self.kind() == BYTES && self.deadline_ms().is_none_or(|deadline| now_ms <= deadline))
-            .then_some(at.value..at.end)
+        let is_it = self.kind() == BYTES && are_equal(&self.bytes[at.key..at.value], key);
+        (is_it && self.deadline_ms().is_none_or(|deadline| now_ms <= deadline)).then_some(at.value..at.end)
     }
 
     /// An owned copy of the value; a long string that was set as a whole is shared, not copied.
@@ -401,6 +401,7 @@ fn has_room_for(entry: &[u8], deadline_ms: Option<u64>) -> bool {
     }
 }
 
+#[inline]
 fn put_deadline(entry: &mut [u8], deadline_ms: Option<u64>) {
     if entry[0] & DEADLINE != 0 {
         let at = layout(entry).key - DEADLINE_BYTES;

@@ -203,6 +203,7 @@ impl Keyspace {
     }
 
     /// Gives up copying all but those that somebody wants.
+    #[inline(always)]
     pub fn keep_parts(&mut self, is_wanted: impl Fn(PartsId) -> bool) {
         if !self.leaving.is_empty() {
             self.leaving.retain(|leaving| is_wanted(leaving.id));
@@ -210,6 +211,7 @@ impl Keyspace {
     }
 
     /// A key is gone, or is another one now.
+    #[inline(always)]
     pub(super) fn end_parts_of(&mut self, key: &[u8]) {
         if !self.leaving.is_empty() {
             self.leaving.retain(|leaving| *leaving.key != *key);

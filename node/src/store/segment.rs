@@ -219,16 +219,22 @@ impl Segment {
 
     /// The string of `key`, with its access marked and counted as a use, if nothing about it is due, and it has at most
     /// [`SHORT_BYTES_MAX`].
-    #[inline]
+    #[inline(always)]
     pub(super) fn read_short(&mut self, hash: u64, key: &[u8], now_ms: u64) -> Seen<'_> {
-        let Some(place) = self.find(hash, key) else { return Seen::Nothing };
-        let offset = self.reference(place).offset();
-        let entry = self.at(offset);
-        if let Some(string) = entry.living_string(now_ms) {
+        let Some(offset) = self.index.likeliest(hash).map(Reference::offset) else { return Seen::Nothing };
+        if let Some(string) = self.at(offset).living_string_of(key, now_ms) {
             let entry = self.arena.at_mut(offset);
             entry::touch(entry, seconds(now_ms));
             return Seen::String(StringRef::Bytes(&entry[string]));
         }
+        self.read_any_short(hash, key, now_ms)
+    }
+
+    /// The same for an entry that is not the likeliest, or whose string does not lie in it.
+    #[inline(never)]
+    fn read_any_short(&mut self, hash: u64, key: &[u8], now_ms: u64) -> Seen<'_> {
+        let Some(place) = self.find(hash, key) else { return Seen::Nothing };
+        let entry = self.get(place);
         let is_short = matches!(entry.value(), ValueRef::String(string) if string.len() <= SHORT_BYTES_MAX);
         if !is_short || entry.is_expired(now_ms) {
             return Seen::Other;

@@ -124,7 +124,7 @@ impl Table {
     }
 
     /// As [`Segment::read_short`].
-    #[inline]
+    #[inline(always)]
     pub(super) fn read_short(&mut self, position: HashPosition, key: &[u8], now_ms: u64) -> Seen<'_> {
         match self.segment_index(position) {
             Some(segment) => self.segments[segment].read_short(position.table_hash(), key, now_ms),
@@ -225,7 +225,12 @@ impl Table {
     #[inline(always)]
     fn rewrite(&mut self, position: HashPosition, slot: Slot, draft: Draft<'_>) -> Option<Value> {
         let due = draft.first_due();
-        let (slot, old) = match self.on(slot.segment, |segment| segment.overwrite(slot.bucket, draft)) {
+        let overwritten = self.on(
+            slot.segment,
+            #[inline(always)]
+            |segment| segment.overwrite(slot.bucket, draft),
+        );
+        let (slot, old) = match overwritten {
             Ok(old) => (slot, old),
             Err(draft) => {
                 let slot = self.make_room_again(position, slot, draft.packed_len());
