@@ -58,6 +58,40 @@ fn assert_silent(client: &mut Connection) {
 }
 
 #[test]
+fn rows_of_own_keys_get_their_replies_and_count_once_whatever_is_among_them() {
+    let cluster = Cluster::start_with(1, PATIENT);
+    let (mut client, long) = (seated(&cluster, 0), "v".repeat(8000));
+    for line in [
+        "SET text a",
+        "SET number -7",
+        &format!("SET long {long}"),
+        "HSET hash f v",
+        "SELECT 1",
+        "SET text b",
+    ] {
+        assert!(client.call(line).expect("a reply").error().is_none(), "{line}");
+    }
+    let keys: Vec<_> = ["text", "none", "number"].into_iter().cycle().take(39).map(String::from).collect();
+    let replies = |text: &str, number: Reply| [text.into(), Reply::Null, number].into_iter().cycle().take(39);
+    until_relayed(&cluster, 0, || {
+        assert!(read_all(&mut client, &keys).into_iter().eq(replies("b", Reply::Null)))
+    });
+
+    let counts = || ["keyspace_hits", "keyspace_misses"].map(|name| figure(&cluster, &[0], name));
+    let read_with = |more: Option<&str>| {
+        let (before, mut keys) = (counts(), keys.clone());
+        keys.extend(more.map(String::from));
+        let mut found = read_all(&mut seated(&cluster, 0), &keys);
+        assert!(found.drain(..39).eq(replies("a", "-7".into())));
+        assert_eq!(counts(), [before[0] + 26 + found.len(), before[1] + 13]);
+        found.pop()
+    };
+    until_relayed(&cluster, 0, || assert_eq!(read_with(None), None));
+    assert_eq!(read_with(Some("long")), Some(long[..].into()));
+    assert!(read_with(Some("hash")).expect("a reply").error().is_some_and(|it| it.starts_with("WRONGTYPE")));
+}
+
+#[test]
 fn keys_of_all_nodes_come_back_in_their_order_and_are_counted_once() {
     let cluster = Cluster::start(3);
     let mut writer = cluster.client(1);

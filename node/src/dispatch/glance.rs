@@ -19,7 +19,6 @@ use korum_protocol::map::{PartitionId, View};
 use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::placement::slot::SLOTS;
 use korum_protocol::resp::reply::decimal;
-use smallvec::SmallVec;
 
 use super::notable::Sampler;
 use super::short::admitting_reads;
@@ -103,11 +102,14 @@ pub fn put_key(keys: &mut Vec<u8>, slot: u16, mark: Option<[u8; 2]>, key: &[u8])
     keys.extend_from_slice(key);
 }
 
-/// Takes the slot and the key that `keys` begin with; `None` if they begin with no whole one.
+/// Takes the slot and the key that `keys` begin with; `None`, and nothing, if they begin with no whole one.
 #[inline]
 pub fn take_key<'a>(keys: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
-    let (slot, length) = (take_number(keys).filter(|&slot| slot < SLOTS)?, take_number(keys)?);
-    Some((slot, keys.split_off(..usize::from(length))?))
+    let mut rest = *keys;
+    let (slot, length) = (take_number(&mut rest).filter(|&slot| slot < SLOTS)?, take_number(&mut rest)?);
+    let key = rest.split_off(..usize::from(length))?;
+    *keys = rest;
+    Some((slot, key))
 }
 
 #[inline]
@@ -131,6 +133,14 @@ pub fn count(node: &Node, mut sights: &[u8]) {
         misses += u64::from(sight == Sight::Nothing);
     }
     node.stats.of(worker_number()).add_looks(hits, misses);
+}
+
+/// The end of a [look](Glancer::look).
+pub struct Looked {
+    /// A look at the clock behind the last key.
+    pub at: Tick,
+    /// As when it began; else nothing may be told of what was seen.
+    pub has_same_lease: bool,
 }
 
 /// Answers glances.
@@ -176,67 +186,80 @@ impl Glancer {
         began: Tick,
         sights: &mut BytesMut,
     ) -> Result<Tick, &'static str> {
-        let run = node.leased_run_at(began).filter(|_| !node.is_leaving() && is_possible(node));
-        let (view, now_ms, start) = (node.view_guard(), node.clock().wall_ms(), sights.len());
-        let (mut count, asked, full) = (0, keys.len(), start + SIGHTS_BYTES_MAX);
-        while !keys.is_empty() {
-            if count == KEYS_MAX {
-                return Err("too many keys for a glance");
-            }
-            let mut row = Asked::default();
-            row.fill(node, &view, &mut keys).ok_or("malformed keys")?;
-            count += row.keys.len();
-            let mut done = 0;
-            while done < row.keys.len() && run.is_some() && sights.len() < full {
-                let until = full.min(sights.len() + ROW_BYTES);
-                done += self.read(node, &row, done, now_ms, sights, until);
-            }
-            (done..row.keys.len()).for_each(|_| Sight::Refused.put(sights));
+        let (start, asked) = (sights.len(), keys.len());
+        let mut count = 0;
+        let whole = std::iter::from_fn(|| take_key(&mut keys)).inspect(|_| count += 1);
+        let Looked { at, has_same_lease } =
+            self.look(node, whole.take(KEYS_MAX), began, sights, |sight, to| sight.put(to));
+        if !keys.is_empty() {
+            return Err(if count == KEYS_MAX { "too many keys for a glance" } else { "malformed keys" });
         }
         self.spread = (sights.len() - start) / asked.max(1);
-        let now = node.clock().now();
-        if node.leased_run_at(now) != run {
+        if !has_same_lease {
             sights.truncate(start);
             (0..count).for_each(|_| Sight::Refused.put(sights));
         }
-        Ok(now)
+        Ok(at)
     }
 
-    /// Looks at the keys of a row `from` one on, `until` there are so many bytes of sights; at how many.
+    /// Has what is seen of each key, which is in its slot, `put` into `out`, in any form. Behind [`SIGHTS_BYTES_MAX`] of
+    /// that they are refused.
+    #[inline]
+    pub fn look<'k>(
+        &mut self,
+        node: &Node,
+        mut keys: impl Iterator<Item = (u16, &'k [u8])>,
+        began: Tick,
+        out: &mut BytesMut,
+        mut put: impl FnMut(Sight<'_>, &mut BytesMut),
+    ) -> Looked {
+        let run = node.leased_run_at(began).filter(|_| !node.is_leaving() && is_possible(node));
+        let (view, full) = (node.view_guard(), out.len() + SIGHTS_BYTES_MAX);
+        let mut row = Asked::at(node.clock().wall_ms());
+        while row.fill(node, &view, &mut keys) {
+            let mut done = 0;
+            while done < row.count && run.is_some() && out.len() < full {
+                let until = full.min(out.len() + ROW_BYTES);
+                done += self.read(node, &row, done, out, until, &mut put);
+            }
+            (done..row.count).for_each(|_| put(Sight::Refused, out));
+        }
+        let at = node.clock().now();
+        Looked { at, has_same_lease: node.leased_run_at(at) == run }
+    }
+
+    /// Looks at the keys of a row `from` one on, `until` there are so many bytes in `out`; at how many.
+    #[inline]
     fn read(
         &mut self,
         node: &Node,
         row: &Asked<'_>,
         from: usize,
-        now_ms: u64,
-        sights: &mut BytesMut,
+        out: &mut BytesMut,
         until: usize,
+        put: &mut impl FnMut(Sight<'_>, &mut BytesMut),
     ) -> usize {
-        let (keys, places) = (&row.keys[from..], &row.places[from..]);
+        let (keys, places) = (&row.keys[from..row.count], &row.places[from..row.count]);
         let mut held = node.store().hold(places, false);
         for (at, (&key, &(id, position))) in keys.iter().zip(places).enumerate() {
-            if sights.len() >= until {
+            if out.len() >= until {
                 return at;
             }
-            let place = Place { key, position };
-            let Some(partition) = held.partition(at) else {
-                Sight::Refused.put(sights);
+            let (place, mut digits) = (Place { key, position }, None);
+            let settled = held.partition(at).and_then(|it| Some((self.settled_position(it, place)?, it)));
+            let Some((position, partition)) = settled else {
+                put(Sight::Refused, out);
                 continue;
             };
-            let Some(position) = self.settled_position(partition, place) else {
-                Sight::Refused.put(sights);
-                continue;
-            };
-            match partition.keyspace.read_short(place, now_ms) {
-                Seen::String(StringRef::Bytes(bytes) | StringRef::Raw(bytes)) => {
-                    Sight::Value(bytes).put(sights)
-                }
+            let sight = match partition.keyspace.read_short(place, row.now_ms) {
+                Seen::String(StringRef::Bytes(bytes) | StringRef::Raw(bytes)) => Sight::Value(bytes),
                 Seen::String(StringRef::Integer(number)) => {
-                    Sight::Value(decimal(number, &mut [0; 20])).put(sights)
+                    Sight::Value(decimal(number, digits.insert([0; 20])))
                 }
-                Seen::Nothing => Sight::Nothing.put(sights),
-                Seen::Other => Sight::Refused.put(sights),
-            }
+                Seen::Nothing => Sight::Nothing,
+                Seen::Other => Sight::Refused,
+            };
+            put(sight, out);
             witness::answers(|| {
                 let is_leased = node.leased_run_at(node.clock().now()).is_some();
                 [Answered { node: node.id(), partition: id, position, is_leased }]
@@ -263,25 +286,34 @@ impl Glancer {
 }
 
 /// The keys of a row, and where they stand.
-#[derive(Default)]
 struct Asked<'a> {
-    keys: SmallVec<[&'a [u8]; AT_ONCE]>,
-    places: SmallVec<[(PartitionId, HashPosition); AT_ONCE]>,
+    /// Unix ms.
+    now_ms: u64,
+    /// So many of the following are there.
+    count: usize,
+    keys: [&'a [u8]; AT_ONCE],
+    places: [(PartitionId, HashPosition); AT_ONCE],
 }
 
 impl<'a> Asked<'a> {
-    /// Takes the next keys; `None` if they are malformed.
+    fn at(now_ms: u64) -> Self {
+        Self { now_ms, count: 0, keys: [&[]; _], places: [(0, HashPosition::START); _] }
+    }
+
+    /// Takes the next keys in place of those before; false if there are none.
     #[inline]
-    fn fill(&mut self, node: &Node, view: &View, keys: &mut &'a [u8]) -> Option<()> {
-        while !keys.is_empty() && self.keys.len() < AT_ONCE {
-            let (slot, key) = take_key(keys)?;
+    fn fill(&mut self, node: &Node, view: &View, keys: &mut impl Iterator<Item = (u16, &'a [u8])>) -> bool {
+        self.count = 0;
+        while self.count < AT_ONCE
+            && let Some((slot, key)) = keys.next()
+        {
             let id = view.partition_of_slot(slot);
             // It comes while the next keys are hashed.
             node.store().fetch(id, false);
-            self.keys.push(key);
-            self.places.push((id, node.store().position(key)));
+            (self.keys[self.count], self.places[self.count]) = (key, (id, node.store().position(key)));
+            self.count += 1;
         }
-        Some(())
+        self.count > 0
     }
 }
 
@@ -306,7 +338,10 @@ mod tests {
 
     #[test]
     fn what_is_cut_or_in_no_slot_is_nothing() {
-        assert!((0..7).all(|end| take_key(&mut &b"\x12\x34\0\x03key"[..end]).is_none()));
+        for end in 0..7 {
+            let mut cut = &b"\x12\x34\0\x03key"[..end];
+            assert_eq!((take_key(&mut cut), cut.len()), (None, end));
+        }
         assert!((0..4).all(|end| Sight::take(&mut &b"\0\x02ab"[..end]).is_none()));
         assert_eq!(take_key(&mut &b"\x40\0\0\x01k"[..]), None);
     }

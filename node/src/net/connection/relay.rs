@@ -2,6 +2,7 @@
 //!
 //! For: the keys of all `GET`s of a round go into one lane for each primary, this node among them, and each lane is one
 //! glance (`dispatch::glance`): one frame, one answer and full rows, however few keys each client has asked for.
+//! Who has asked for rows of its own, and for no other node's key, needs no lane: its replies are written as they are seen.
 //! Not here: which connections ask, and what they do then (`round`).
 //! Next: `trips` knows whose keys are in which lane, `luck` when a connection had better not ask.
 //!
@@ -22,13 +23,13 @@ use korum_protocol::command::CommandId;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::{ReplyWriter, Short};
+use korum_protocol::resp::{ProtocolVersion, ReplyWriter, Short};
 use smallvec::SmallVec;
 use tokio::time::Sleep;
 
 use self::trips::{Lane, Rider, Trips};
 use crate::admin::stats::Counter;
-use crate::dispatch::glance::{self, Glancer, KEYS_MAX, SIGHTS_BYTES_MAX, Sight};
+use crate::dispatch::glance::{self, Glancer, KEYS_MAX, Looked, SIGHTS_BYTES_MAX, Sight};
 use crate::dispatch::short::fetch_route;
 use crate::env::Tick;
 use crate::executor::worker_number;
@@ -37,6 +38,7 @@ use crate::net::portion::PORTION_BYTES_MIN;
 use crate::net::session::{PortKind, Session};
 use crate::node::Node;
 use crate::store::database::mark_of;
+use crate::store::row::AT_ONCE;
 
 pub(super) use self::luck::Luck;
 
@@ -44,6 +46,8 @@ pub(super) use self::luck::Luck;
 const PATIENCE: Duration = Duration::from_millis(50);
 /// Lanes depart before more replies are expected of them, bytes: a glance has room for them if they are twice as long.
 const EXPECTED_BYTES_MAX: usize = SIGHTS_BYTES_MAX / 2;
+/// From so many keys on, sharing rows with others gains less than the way through a lane costs.
+const OWN_ROWS_KEYS_MIN: usize = AT_ONCE / 2;
 
 /// The lanes of one worker, and the trips of its seats.
 #[derive(Default)]
@@ -111,6 +115,44 @@ impl Relay {
         (self.asked.len(), self.asked_bytes)
     }
 
+    /// Are they enough to be [answered at once](Self::answer_at_once), all served here, and stored as they are named?
+    pub(super) fn are_own_rows(&self, node: &Node, view: &View, input: &[u8], session: &Session) -> bool {
+        let is_own = |(slot, key): &(u16, Range<usize>)| {
+            is_here(node, view, session, *slot) && mark_of(session.database, &input[key.clone()]).is_none()
+        };
+        self.asked.len() >= OWN_ROWS_KEYS_MIN && self.asked.iter().all(is_own)
+    }
+
+    /// Writes their replies to the empty `out`, unless a trip would have failed. `now` is the last look at the clock.
+    pub(super) fn answer_at_once(
+        &mut self,
+        node: &Node,
+        input: &[u8],
+        version: ProtocolVersion,
+        out: &mut BytesMut,
+        now: &mut Tick,
+    ) -> Option<Written> {
+        let keys = self.asked.iter().map(|(slot, key)| (*slot, &input[key.clone()]));
+        let (mut misses, mut is_whole) = (0, true);
+        let put = |sight: Sight<'_>, out: &mut BytesMut| match sight {
+            Sight::Value(value) => ReplyWriter::new(out, version).bulk(value),
+            Sight::Nothing => {
+                misses += 1;
+                ReplyWriter::new(out, version).null();
+            }
+            Sight::Refused => is_whole = false,
+        };
+        let Looked { at, has_same_lease } = self.glancer.look(node, keys, *now, out, put);
+        let (count, took) = (self.asked.len() as u64, at.since(std::mem::replace(now, at)));
+        if !(is_whole && has_same_lease && is_portion(node, out.len())) {
+            // With its room, which may be more than a portion.
+            *out = BytesMut::new();
+            return None;
+        }
+        count_keys(node, count, count - misses, misses);
+        Some(Written { count, took: took / count as u32 })
+    }
+
     /// Must the lanes [depart](Self::depart) before they take the keys that were noted last?
     pub(super) fn is_full(&self) -> bool {
         self.count + self.asked.len() > KEYS_MAX
@@ -120,7 +162,7 @@ impl Relay {
     /// Begins the trip of the keys that were noted last. Those that nobody else may be asked for are left to this node.
     pub(super) fn board(&mut self, node: &Node, view: &View, seat: usize, input: &[u8], session: &Session) {
         let partition = |slot| view.partition_of_slot(slot);
-        let is_here = |slot| session.port == PortKind::Cluster || node.store().is_served(partition(slot));
+        let is_here = |slot| is_here(node, view, session, slot);
         for &(slot, _) in self.asked.iter().filter(|(slot, _)| !is_here(*slot)) {
             fetch_route(view, partition(slot));
         }
@@ -220,18 +262,30 @@ impl Relay {
                 misses += is_own;
             }
         }
-        let (count, stats) = (trip.order.len() as u64, node.stats.of(worker_number()));
-        stats.add_looks(hits, misses);
-        stats.add_own(Counter::InRows, hits + misses);
-        if count > hits + misses {
-            stats.add(Counter::Forwarded, count - hits - misses);
-        }
+        let count = trip.order.len() as u64;
+        count_keys(node, count, hits, misses);
         Written { count, took: self.took }
     }
 
     /// Lets go of what has come for a trip that has ended.
     pub(super) fn forget(&mut self, seat: usize) {
         self.trips.by_seat[seat].parts.clear();
+    }
+}
+
+/// Is this node asked for the keys of a slot? On the cluster port nobody else may be.
+#[inline]
+fn is_here(node: &Node, view: &View, session: &Session, slot: u16) -> bool {
+    session.port == PortKind::Cluster || node.store().is_served(view.partition_of_slot(slot))
+}
+
+/// Of `count` keys, this node has found so many, and has missed so many; other nodes were asked for the rest.
+fn count_keys(node: &Node, count: u64, hits: u64, misses: u64) {
+    let stats = node.stats.of(worker_number());
+    stats.add_looks(hits, misses);
+    stats.add_own(Counter::InRows, hits + misses);
+    if count > hits + misses {
+        stats.add(Counter::Forwarded, count - hits - misses);
     }
 }
 

@@ -303,6 +303,13 @@ impl Round {
                 self.members.push(member);
                 continue;
             }
+            if self.relay.are_own_rows(node, &view, &connection.input, &connection.session) {
+                if connection.take_own_rows(&mut self.relay, &mut now) {
+                    *due = Due::Write;
+                }
+                self.members.push(member);
+                continue;
+            }
             if self.relay.is_full() {
                 now = self.relay.depart(node, now);
                 self.take_back(node, chairs, now);

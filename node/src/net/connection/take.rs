@@ -82,7 +82,19 @@ impl Connection {
     /// Takes the replies to all of its input from the relay.
     pub(super) fn take_relayed(&mut self, relay: &mut Relay, seat: usize, now: Tick) {
         let reply = ReplyWriter::holding(&mut self.output, self.session.version);
-        let Written { count, took } = relay.write(&self.node, seat, reply);
+        let written = relay.write(&self.node, seat, reply);
+        self.end_relayed(written, now);
+    }
+
+    /// The same without a trip, for the keys that the relay has noted last; false if they have to run the general way.
+    pub(super) fn take_own_rows(&mut self, relay: &mut Relay, now: &mut Tick) -> bool {
+        let out = self.output.copied_mut();
+        let written = relay.answer_at_once(&self.node, &self.input, self.session.version, out, now);
+        self.luck.note(written.is_some());
+        written.map(|written| self.end_relayed(written, *now)).is_some()
+    }
+
+    fn end_relayed(&mut self, Written { count, took }: Written, now: Tick) {
         self.reply_bytes = self.output.len() / count.max(1) as usize;
         self.input.clear();
         self.place.client.touch(now, "get");
