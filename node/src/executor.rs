@@ -256,6 +256,11 @@ impl Executor {
         self.workers[free.unwrap_or(turn % count)].spawn(task)
     }
 
+    /// Runs a task on the worker with this number.
+    pub fn spawn_on(&self, worker: usize, task: impl Future<Output = ()> + Send + 'static) {
+        self.workers[worker].spawn(task);
+    }
+
     /// Runs a task on each worker, made for its number.
     pub fn spawn_on_each<F: Future<Output = ()> + Send + 'static>(&self, task: impl Fn(usize) -> F) {
         for (number, worker) in self.workers.iter().enumerate() {

@@ -37,6 +37,7 @@ use crate::executor::Executor;
 use crate::net::clients::Registry;
 use crate::net::connection::kit::Kits;
 use crate::net::connection::round::Rounds;
+use crate::net::crew::Crew;
 use crate::net::forward::Forwards;
 use crate::net::peer::Latest;
 use crate::net::peer::LocalPeer;
@@ -93,6 +94,8 @@ pub struct Node {
     pub live: Live,
     /// What is counted.
     pub stats: Stats,
+    /// Which worker serves which connection.
+    pub crew: Crew,
     /// What the connections of each worker do together.
     pub rounds: Rounds,
     /// The buffers that no connection needs at the moment.
@@ -179,6 +182,7 @@ impl Node {
             stats: Stats::new(workers),
             portions: Portions::new(workers),
             kits: Kits::new(workers),
+            crew: Crew::new(workers),
             rounds: Rounds::new(workers),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),

@@ -15,6 +15,7 @@ mod client_faults;
 mod collections;
 mod command_line;
 mod copies;
+mod crew;
 mod databases;
 mod delivery;
 mod dials;

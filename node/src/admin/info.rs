@@ -33,6 +33,8 @@ pub struct InfoSnapshot {
     pub wall_us: u64,
     /// Worker threads.
     pub threads: usize,
+    /// Those of them that serve clients.
+    pub workers_on_duty: usize,
     /// Path of the config file; empty if there is none.
     pub config_file: String,
     /// Of the process.
@@ -410,6 +412,8 @@ fn korum(it: &InfoSnapshot, fields: &mut Fields) {
     fields.put("streamed_keys", state.streamed_keys);
     fields.put("streamed_bytes", state.streamed_bytes);
     fields.put("streaming_bytes_per_second", state.streaming_bytes_per_second);
+    fields.put("workers_on_duty", it.workers_on_duty);
+    fields.put("connections_moved", totals.get(Counter::MovedConnections));
     fields.put("commands_in_rows", totals.get(Counter::InRows));
     fields.put("commands_relayed", totals.get(Counter::Relayed));
     fields.put("commands_forwarded", totals.get(Counter::Forwarded));

@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io::Read;
 use std::sync::LazyLock;
 
+use crate::env::processors::TICK;
+
 /// Release of the kernel.
 pub static KERNEL: LazyLock<String> = LazyLock::new(|| read("/proc/sys/kernel/osrelease").trim().to_owned());
 
@@ -72,12 +74,12 @@ fn kilobytes(text: &str, name: &str) -> u64 {
 }
 
 /// User and system time of `/proc/self/stat`. The process' name may hold blanks and parentheses, so the
-/// fields are counted from the last one. The unit has been 1/100 s on every Linux since 2.6.
+/// fields are counted from the last one.
 fn processor_seconds(stat: &str) -> Option<(f64, f64)> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_ascii_whitespace().skip(11);
-    let mut next = || fields.next()?.parse::<f64>().ok();
-    Some((next()? / 100.0, next()? / 100.0))
+    let mut next = || Some(TICK.mul_f64(fields.next()?.parse::<u64>().ok()? as f64).as_secs_f64());
+    Some((next()?, next()?))
 }
 
 #[cfg(test)]

@@ -115,6 +115,7 @@ pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>, needs: Needs
         uptime: node.uptime(),
         wall_us: node.clock().wall_us(),
         threads: usize::from(node.config().limits.threads),
+        workers_on_duty: node.crew.on_duty(),
         config_file: config.file.display().to_string(),
         process: if needs.process { process::figures() } else { ProcessFigures::default() },
         totals: node.stats.totals(),

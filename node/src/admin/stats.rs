@@ -28,6 +28,8 @@ pub enum Counter {
     Connections,
     /// Connections refused because there were too many.
     RejectedConnections,
+    /// Times that a connection went to another worker (`net::crew`).
+    MovedConnections,
     /// Bytes read from clients.
     BytesIn,
     /// Bytes written to clients.

@@ -301,6 +301,8 @@ pub struct Limits {
     pub databases: u16,
     /// Worker threads; the number of cores, unless given.
     pub threads: u16,
+    /// Connections go to other workers as the load asks for it (`net::crew`).
+    pub adaptive_threads: bool,
     /// Longest wait for acknowledgements, forwards and frozen partitions before a request is answered with an error.
     pub request_timeout: Duration,
 }
@@ -321,6 +323,7 @@ impl Default for Limits {
             backlog: 16 << 20,
             databases: crate::store::database::DATABASES,
             threads: 0,
+            adaptive_threads: true,
             request_timeout: Duration::from_secs(5),
         }
     }

@@ -1,10 +1,11 @@
-//! The only doors to clock, chance and network.
+//! The only doors to clock, chance, network and scheduler.
 //!
 //! For: letting a simulator stand where the world stands.
 //! Not here: anything that decides.
 
 pub mod clock;
 pub mod mistake;
+pub mod processors;
 pub mod random;
 #[cfg(feature = "sim")]
 pub mod simulated;

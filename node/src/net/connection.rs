@@ -3,7 +3,7 @@
 //! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `talk` reads and writes; while
 //! nothing has to be waited for, `round` does both for all connections of a worker together, and `relay` answers those
 //! that only read. `between` runs what is no part of a batch, `wide` reads more for one that will wait, `jam` waits for a
-//! client that does not read.
+//! client that does not read, `roam` takes it to another worker.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that waits for its next request holds no buffers (`kit`), and is not read while very many others wait for
@@ -14,6 +14,7 @@ mod jam;
 pub mod kit;
 mod line;
 mod relay;
+mod roam;
 pub mod round;
 mod take;
 mod talk;
@@ -34,6 +35,7 @@ use self::jam::{Jam, Until};
 use self::kit::Kit;
 pub(super) use self::line::Refusal;
 use self::relay::Luck;
+use self::roam::Stay;
 use self::round::Seat;
 use super::ahead::Ahead;
 use super::clients::{Flag, Place};
@@ -101,6 +103,7 @@ pub struct Connection {
     has_rested: bool,
     /// The request under way stands in line as a long one does.
     is_held_back: bool,
+    stay: Stay,
 }
 
 /// What a connection has to do next.
@@ -119,6 +122,8 @@ enum Due {
     Answer(Taken),
     /// Write replies; nothing else is under way.
     Write,
+    /// Go on at the worker with this number; nothing is under way.
+    Move(usize),
     /// Close.
     End,
 }
@@ -186,6 +191,7 @@ impl Connection {
             has_waited: false,
             has_rested: false,
             is_held_back: false,
+            stay: Stay::here(),
             batch: Box::new(Batch::new(random())),
             node,
             socket,
@@ -203,7 +209,10 @@ impl Connection {
             match due {
                 Due::Read if self.is_at_rest() => {
                     self.jam = Jam::default();
-                    (self, due) = seat.sit(self).await;
+                    match self.other_worker() {
+                        Some(worker) => due = Due::Move(worker),
+                        None => (self, due) = seat.sit(self).await,
+                    }
                 }
                 Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
                 Due::Lobby => {
@@ -225,6 +234,10 @@ impl Connection {
                 }
                 Due::Write => {
                     due = if self.reply(self.until_outrun_at_rest()).await? { Due::Read } else { Due::End }
+                }
+                Due::Move(worker) => {
+                    self.move_to(worker);
+                    return Ok(());
                 }
                 Due::End => return Ok(()),
             }

@@ -15,7 +15,7 @@ use crate::executor::lock;
 #[derive(Default)]
 pub(super) struct Wake {
     is_given: AtomicBool,
-    /// The task that waits, or has waited: it is the same for as long as the connection lives.
+    /// The task that waits, or has waited: another one only when the connection has gone to another worker.
     task: Mutex<Option<Waker>>,
 }
 

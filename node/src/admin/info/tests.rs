@@ -21,6 +21,7 @@ pub(crate) fn example(port: PortKind) -> InfoSnapshot {
         uptime: Duration::from_secs(90_000),
         wall_us: 1_795_992_329_495_122,
         threads: 2,
+        workers_on_duty: 2,
         config_file: String::new(),
         process: ProcessFigures {
             resident_bytes: 7_843_840,

@@ -38,6 +38,8 @@ metrics! {
     Counter "korum_connections_rejected_total" [] "Client connections refused because there were too many." |it, out| out.one(it.info.totals.get(RejectedConnections));
     Counter "korum_clients_overrun_total" [] "Clients closed because they did not read what was sent to them." |it, out| out.one(it.info.totals.get(OutputOverruns));
     Counter "korum_clients_evicted_total" [] "Clients closed because all together held too much memory." |it, out| out.one(it.info.totals.get(EvictedClients));
+    Gauge "korum_workers_on_duty" [] "Worker threads that serve clients: fewer than the setting threads while they lack processors." |it, out| out.one(it.info.workers_on_duty);
+    Counter "korum_connections_moved_total" [] "Times that a client's connection went to another worker thread." |it, out| out.one(it.info.totals.get(MovedConnections));
     Counter "korum_received_bytes_total" [] "Bytes read from clients." |it, out| out.one(it.info.totals.get(BytesIn));
     Counter "korum_sent_bytes_total" [] "Bytes written to clients." |it, out| out.one(it.info.totals.get(BytesOut));
 

@@ -217,6 +217,7 @@ impl Chair {
 
 /// Runs the rounds of a worker, on that worker, until the task is dropped.
 pub async fn run(node: Arc<Node>, worker: usize) {
+    node.crew.enlist(worker);
     let table = &node.rounds.0[worker];
     let mut round = Round {
         rung: Vec::new(),
@@ -401,7 +402,10 @@ impl Round {
         for Member { seat, mut connection, due } in self.members.drain(..) {
             let chair = &mut chairs[seat];
             let next = match due {
-                Due::Read if connection.is_at_rest() => connection.poll_request(&chair.bell),
+                Due::Read if connection.is_at_rest() => match connection.other_worker() {
+                    Some(worker) => Poll::Ready(Due::Move(worker)),
+                    None => connection.poll_request(&chair.bell),
+                },
                 due => Poll::Ready(due),
             };
             chair.receive(
