@@ -8,16 +8,19 @@ import itertools
 
 from bench import load, profile
 from bench.report import Report, median, ratio
+from bench.servers import fields_of
 from resp import Connection
 
 DEPTHS = (1, 16, 100)
 TESTS = ("GET", "SET")
+FIXED = ["--adaptive-threads", "no"]
 
 
 def add_arguments(parser):
     parser.add_argument("--rounds", type=int, default=21)
     parser.add_argument("--seconds", type=float, default=0.25, help="of each run")
     parser.add_argument("--workers", type=int, default=1, help="threads of the Korum node that serve")
+    parser.add_argument("--fixed", action="store_true", help="each connection stays with its worker (adaptive-threads no)")
     parser.add_argument("--io-threads", type=int, default=1, help="threads of theirs that read and write")
     parser.add_argument("--keys", type=int, default=100_000)
     parser.add_argument("--size", type=int, default=64, help="bytes of a value")
@@ -48,7 +51,8 @@ def profiled(server, test, depth, options, **more):
 def run(bench, options):
     report = Report(options.json, bench.versions("theirs"))
     threaded = ["--io-threads", str(options.io_threads), "--io-threads-do-reads", "yes"]
-    servers = [bench.redis(extra=threaded if options.io_threads > 1 else []), bench.korum(threads=options.workers)]
+    korum = bench.korum(threads=options.workers, extra=FIXED if options.fixed else [])
+    servers = [bench.redis(extra=threaded if options.io_threads > 1 else []), korum]
     for server in servers if options.tracking else []:
         cache = Connection(server.ports[0])
         bench.ends.append(cache.close)
@@ -59,17 +63,20 @@ def run(bench, options):
         load.fill(server, options.keys, size=options.size)
     report.note(f"{options.workers} worker threads of Korum; {options.rounds} rounds of {options.seconds} s, "
                 f"{options.keys:,} keys of 16 B, values of {options.size} B, {options.connections} connections")
-    speed, cpu, latency = [], [], []
+    speed, cpu, latency, duty = [], [], [], []
     for depth, test in itertools.product(options.depths, TESTS):
-        runs = {name: [] for name in names}
+        runs, on_duty = {name: [] for name in names}, []
         for _, server in itertools.product(range(options.rounds), servers):
             runs[server.name].append(measure(server, test, depth, options))
+            if server is korum and options.workers > 1:
+                on_duty.append(int(fields_of(korum.call("INFO", "korum"))["workers_on_duty"]))
 
         def of(field, scale=1.0):
             all_of = [median(told[field] for told in runs[name]) * scale for name in names]
             return [*all_of[:2], ratio(all_of[1], all_of[0]), *all_of[2:]]
 
         what = f"{test} P={depth}"
+        duty += [[what, min(on_duty), median(on_duty), max(on_duty)]] if on_duty else []
         speed.append([what, *of("per_second")])
         cpu.append([what, *of("cpu_us")])
         latency.append([what, *of("p50_us", 0.001), *of("p99_us", 0.001), *of("p999_us", 0.001)])
@@ -77,6 +84,8 @@ def run(bench, options):
     report.table("server processor time, µs per request (less is better)", ["", *both], cpu)
     report.table("requests per second (more is better)", ["", *both], speed)
     report.table("latency, ms", ["", *(f"{share} {name}" for share in ("p50", "p99", "p99.9") for name in both)], latency)
+    if duty:
+        report.table("workers on duty at the end of a run", ["", "least", "median", "most"], duty)
     if options.profile:
         cases = itertools.product(options.depths, TESTS, servers[:2])
         report.table("profiles", profile.COLUMNS, [profiled(server, test, depth, options) for depth, test, server in cases])

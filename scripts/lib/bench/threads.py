@@ -11,6 +11,7 @@ import random
 import time
 
 from bench import load
+from bench.path import FIXED
 from bench.report import Report, medians, ratio
 from local import Problem
 from resp import Connection
@@ -36,12 +37,14 @@ def add_arguments(parser):
     parser.add_argument("--rounds", type=int, default=11)
     parser.add_argument("--seconds", type=float, default=0.4, help="of each run")
     parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--lopsided", action="store_true", help="all busy connections begin at one worker")
+    parser.add_argument("--fixed", action="store_true", help="each stays there (adaptive-threads no)")
 
 
 def run(bench, options):
     report = Report(options.json, bench.versions())
     report.note(f"{options.rounds} rounds of {options.seconds} s, {options.keys:,} keys of 16 B, values of {len(VALUE)} B")
-    nodes = {workers: bench.korum(threads=workers) for workers in options.workers}
+    nodes = {workers: bench.korum(threads=workers, extra=FIXED if options.fixed else []) for workers in options.workers}
     numbers = random.Random(0).sample(range(options.keys), options.keys)
     table = []
     for name, case in CASES.items():
@@ -49,7 +52,8 @@ def run(bench, options):
             prepare(node, case, numbers)
         rows, runs = itertools.cycle(rows_of(case.asks, numbers)), collections.defaultdict(list)
         for _, (workers, node) in itertools.product(range(options.rounds), nodes.items()):
-            runs[workers].append(measure(node, workers * CONNECTIONS_EACH, rows, case.reply, ROW, options.seconds))
+            step = workers if options.lopsided else 1  # connections are handed out in turn
+            runs[workers].append(measure(node, workers * CONNECTIONS_EACH, rows, case.reply, ROW, options.seconds, step))
         middle = {workers: medians(told) for workers, told in runs.items()}
         base = middle[options.workers[0]]
         table += [[name, workers, speed, ratio(speed, base[0]), cpu, ratio(cpu, base[1]), *cores]
@@ -76,12 +80,12 @@ def prepare(node, case, numbers):
                 connection.reader.readline()
 
 
-def measure(node, count, rows, reply, length, seconds):
-    """Sends rows of `length` requests on `count` connections. Returns requests per second, processor µs of the node for
-    each, and the cores that node and load have used."""
+def measure(node, count, rows, reply, length, seconds, step=1):
+    """Sends rows of `length` requests on `count` connections, every `step`th of those that it opens. Returns requests per
+    second, processor µs of the node for each, and the cores that node and load have used."""
     replies = reply * length
     with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(Connection(node.ports[0], timeout=30)) for _ in range(count)]
+        connections = [stack.enter_context(Connection(node.ports[0], timeout=30)) for _ in range(count * step)][::step]
         began, used, own = time.monotonic(), node.cpu_seconds(), time.process_time()
         waiting, requests = collections.deque(), 0
         while connections or waiting:
