@@ -14,6 +14,7 @@ mod jam;
 pub mod kit;
 mod line;
 mod relay;
+mod relayed;
 mod roam;
 pub mod round;
 mod take;

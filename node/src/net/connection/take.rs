@@ -10,18 +10,17 @@ use bytes::Buf;
 use korum_protocol::command::resolve::find;
 use korum_protocol::command::{CommandId, CommandSpec, ResolveError, resolve};
 use korum_protocol::map::{PartitionId, View};
-use korum_protocol::resp::{Args, Parsed, ReplyWriter, RequestError};
+use korum_protocol::resp::{Args, Parsed, RequestError};
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::between::waits_for_others;
-use super::relay::{Relay, Written};
 use super::{After, Connection, Refusal, Taken};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
 use crate::dispatch::transaction::{self, apart};
 use crate::dispatch::{
-    Caller, admit, alone, at_once, blocking, functions, glance, rights, scripts, short, slices, track,
+    Caller, admit, alone, at_once, blocking, functions, rights, scripts, short, slices, track,
 };
 use crate::env::Tick;
 use crate::executor::worker_number;
@@ -65,45 +64,6 @@ impl Connection {
         self.ahead.parse(&mut self.parser, &self.input);
         if !self.ahead.is_row() {
             keys.extend(self.ahead.keys(&self.input, self.session.database, view, &self.node));
-        }
-    }
-
-    /// May its reads be answered by a relay? Nobody has to look at each of them.
-    pub(super) fn may_be_relayed(&mut self, view: &View) -> bool {
-        rights::keep_up(&mut self.session, &self.place.client, &view.users)
-            && self.takes_the_short_way()
-            && self.takes_short_rows()
-            && rights::allow_all_short(&self.session, &self.input)
-            && !self.session.no_touch
-            && glance::is_possible(&self.node)
-            && self.luck.allows()
-    }
-
-    /// Takes the replies to all of its input from the relay.
-    pub(super) fn take_relayed(&mut self, relay: &mut Relay, seat: usize, now: Tick) {
-        let reply = ReplyWriter::holding(&mut self.output, self.session.version);
-        let written = relay.write(&self.node, seat, reply);
-        self.end_relayed(written, now);
-    }
-
-    /// The same without a trip, for the keys that the relay has noted last; false if they have to run the general way.
-    pub(super) fn take_own_rows(&mut self, relay: &mut Relay, now: &mut Tick) -> bool {
-        let out = self.output.copied_mut();
-        let written = relay.answer_at_once(&self.node, &self.input, self.session.version, out, now);
-        self.luck.note(written.is_some());
-        written.map(|written| self.end_relayed(written, *now)).is_some()
-    }
-
-    fn end_relayed(&mut self, Written { count, took }: Written, now: Tick) {
-        self.reply_bytes = self.output.len() / count.max(1) as usize;
-        self.input.clear();
-        self.place.client.touch(now, "get");
-        let stats = self.node.stats.of(worker_number());
-        stats.add_own(Counter::Commands, count);
-        stats.add_own(Counter::Relayed, count);
-        stats.commands.called(CommandId::Get, count);
-        if self.node.live.tracks_latency() {
-            stats.commands.took(CommandId::Get, count, took.as_nanos() as u64);
         }
     }
 
@@ -414,7 +374,7 @@ impl Connection {
     }
 
     /// May plain commands that its user has the right to run without a closer look, as far as this connection goes?
-    fn takes_the_short_way(&self) -> bool {
+    pub(super) fn takes_the_short_way(&self) -> bool {
         self.session.authenticated
             && !self.session.closing
             && !self.session.transaction.is_open()
@@ -422,7 +382,7 @@ impl Connection {
     }
 
     /// May short requests run in rows, beside that? Nobody looks at each of them.
-    fn takes_short_rows(&self) -> bool {
+    pub(super) fn takes_short_rows(&self) -> bool {
         self.session.tracking.is_none()
             && self.session.reply_mode == ReplyMode::On
             && !self.node.clients.monitors.has_any()
