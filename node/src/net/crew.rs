@@ -2,7 +2,7 @@
 //!
 //! For: moving connections from a worker that is overloaded to one that has time; and away from some workers while more
 //! of them are busy than have a processor, since each then keeps its clients waiting while the other runs.
-//! Not here: the decisions (`roster`), the move itself (`connection`), connections of peers, which stay where they are.
+//! Not here: the decisions (`roster`), the move itself (`connection::roam`), connections of peers, which stay where they are.
 //!
 //! Nobody is fetched: a connection asks where it belongs when it has been answered, so silent ones cost nothing.
 

@@ -7,7 +7,7 @@
 //!        more are busy than have a processor, and fewer could do all that they get done
 //! All ─────────────────────────────────────────────────────────────────────────────────► Fewer
 //!     ◄─────────────────────────────────────────────────────────────────────────────────
-//!        the term is over; or they are overloaded, and a processor is free or they get less than all did
+//!        the shift is over; or they are overloaded, and a processor is free or they get less than all did
 //! ```
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::env::Tick;
 
 /// So long some are off duty at most; and so long none is after that was ended early. Each change moves their connections.
-const TERM: Duration = Duration::from_secs(10);
+const SHIFT: Duration = Duration::from_secs(10);
 /// Workers that wait beside a free processor are not asked about for so long: a quota holds them up, which lasts.
 const LULL: Duration = Duration::from_secs(1);
 /// A worker is busy if it wants a processor for this part of the time,
@@ -108,7 +108,7 @@ impl Roster {
         let idle = idle.filter(|_| self.asks_for_idle(loads, now));
         match self {
             Self::All { .. } => match idle.and_then(|idle| enough(loads, idle)) {
-                Some(count) => Self::Fewer { count, until: now + TERM, had: ran(loads), doubts: 0 },
+                Some(count) => Self::Fewer { count, until: now + SHIFT, had: ran(loads), doubts: 0 },
                 None if idle.is_some_and(|idle| idle >= FREE) => Self::All { until: now + LULL },
                 None => self,
             },
@@ -116,7 +116,7 @@ impl Roster {
             Self::Fewer { count, until, had, doubts } => {
                 let are_too_few = idle.is_some_and(|idle| idle >= FREE || ran(loads) < LESS * had);
                 match if are_too_few { doubts + 1 } else { 0 } {
-                    LOOKS_TOO_FEW => Self::All { until: now + TERM },
+                    LOOKS_TOO_FEW => Self::All { until: now + SHIFT },
                     doubts => Self::Fewer { count, until, had, doubts },
                 }
             }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn all_come_back_after_a_term_and_may_leave_again_at_once() {
+    fn all_come_back_after_a_shift_and_may_leave_again_at_once() {
         let mut machine = Machine::with_one_of_two();
         assert_eq!(machine.after(100, &[FULL, IDLE], 0.1), 1);
         assert_eq!(machine.after(99, &[IDLE; 2], 2.0), 1);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn all_come_back_for_a_term_when_a_processor_is_free_or_fewer_get_less() {
+    fn all_come_back_for_a_shift_when_a_processor_is_free_or_fewer_get_less() {
         for (load, idle) in [(FULL, 1.0), (Load { ran: 0.5, waited: 0.5 }, 0.0)] {
             let mut machine = Machine::with_one_of_two();
             for _a_moment in 0..5 {
@@ -248,7 +248,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn half_are_always_on_duty_and_their_number_falls_once_in_a_term_at_most(
+        fn half_are_always_on_duty_and_their_number_falls_once_in_a_shift_at_most(
             workers in 1_usize..9,
             looks in prop::collection::vec((prop::array::uniform8((0.0_f32..1.1, 0.0_f32..1.1)), 0.0_f32..3.0), 1..600),
         ) {
@@ -257,7 +257,7 @@ mod tests {
                 let count = machine.after(1, &loads.map(|(ran, waited)| Load { ran, waited })[..workers], idle);
                 prop_assert!(2 * count >= workers && count <= workers);
                 if count < std::mem::replace(&mut before, count) {
-                    prop_assert!(fell.replace(machine.now).is_none_or(|then| machine.now.since(then) >= TERM));
+                    prop_assert!(fell.replace(machine.now).is_none_or(|then| machine.now.since(then) >= SHIFT));
                 }
             }
         }
