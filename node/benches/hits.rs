@@ -12,7 +12,7 @@ use std::fs;
 
 use korum_node::env::random::random;
 use korum_node::replication::effect::Effects;
-use korum_node::store::evict::{Hand, Policy, ROUND_SHARE, Wish};
+use korum_node::store::evict::{Dial, Policy, ROUND_SHARE, Wish};
 use korum_node::store::{Garbage, HashPosition, Keyspace, ValueRef};
 
 /// Per cent of all bytes that fit.
@@ -45,7 +45,7 @@ impl Trace {
         let policy = Policy::named("allkeys-lru").expect("it evicts");
         let wish = Wish { policy, share: ROUND_SHARE, bytes_max: usize::MAX, now_ms: 0 };
         let mut store: Vec<_> = (0..partitions).map(|_| (Keyspace::new(7), Vec::new())).collect();
-        let (mut hand, mut effects, mut held, mut misses) = (Hand::new(random()), Effects::new(false), 0, 0);
+        let (mut dial, mut effects, mut held, mut misses) = (Dial::new(random()), Effects::new(false), 0, 0);
         for &number in &self.requests {
             let key = number.to_le_bytes();
             let (keyspace, numbers) = &mut store[HashPosition::of(1, &key).get() as usize % partitions];
@@ -58,12 +58,14 @@ impl Trace {
             numbers.push(number);
             (held, misses) = (held + self.sizes[number], misses + 1);
             while held > room {
-                let (keyspace, numbers) = &mut store[hand.partition(partitions)];
+                let mut hand = dial.lend(partitions, usize::MAX).expect("no other is lent");
+                let (keyspace, numbers) = &mut store[hand.partition().expect("it was lent for one")];
                 if hand.visit(keyspace, &wish, &mut effects).evicted > 0 {
                     let gone = numbers.extract_if(.., |number| !keyspace.contains(&number.to_le_bytes()));
                     held -= gone.map(|number| self.sizes[number]).sum::<usize>();
                     effects.clear();
                 }
+                dial.take_back(hand);
             }
         }
         misses

@@ -3,7 +3,7 @@
 //! For: how much memory is used, and whether there is room for a command that writes.
 //! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
 //! node (`here`) and on those that have copies (`peers`), values on their way (`coming`, `booking`) and copies of them (`scratch`),
-//! who gives how much (`shares`), making it (`evictor`), which keys go (`evict`, `pins`), writes that bring more than they tell
+//! who gives how much (`shares`), making it (`evictor`, `rounds`), which keys go (`evict`, `pins`), writes that bring more than they tell
 //! (`surplus`, `leeway`, `stretch`), what counts beside data (`overhead`), and what does not (`passing`, `shedding`, `vacancy`).
 //!
 //! Only primaries evict; their copies are told by effects, as of any deletion. A node that is short because of what it has
@@ -22,6 +22,7 @@ mod passing;
 mod peers;
 mod pins;
 mod ration;
+mod rounds;
 mod scratch;
 mod shares;
 mod shedding;

@@ -1,9 +1,10 @@
-//! Goes round through all segments, and takes the coldest keys out.
+//! Goes through segments, and takes the coldest keys out.
 //!
-//! For: whose turn it is, and one visit of a segment.
-//! Not here: locks, roles and how much has to go (`limit::evictor`).
+//! For: the way through a few partitions, and one visit of a segment.
+//! Not here: which partitions those are (`dial`); locks, roles and how much has to go (`limit::evictor`).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use korum_protocol::rope::Rope;
@@ -61,13 +62,21 @@ struct Candidate {
     offset: u32,
 }
 
-/// Where evicting goes on, and what it has seen.
+/// A hand's part of a round.
+#[derive(Default)]
+pub(super) struct Stint {
+    pub number: usize,
+    pub round: usize,
+    /// Those that are still to come, the one whose turn it is first.
+    pub partitions: Range<usize>,
+    /// Where a hand was in those that it left before their end.
+    pub broken_off: BTreeMap<usize, HashPosition>,
+}
+
+/// Where one thread goes on with evicting, and what it has seen.
 pub struct Hand {
-    partition: usize,
+    pub(super) stint: Stint,
     at: HashPosition,
-    /// Where it was in partitions that it left before their end.
-    broken_off: BTreeMap<usize, HashPosition>,
-    round: usize,
     /// By which the threshold was found.
     policy: Option<Policy>,
     threshold: Threshold,
@@ -84,14 +93,12 @@ pub struct Hand {
 }
 
 impl Hand {
-    /// At the first partition.
+    /// It has seen nothing, and has no stint.
     #[must_use]
     pub fn new(random: Random) -> Self {
         Self {
-            partition: 0,
+            stint: Stint::default(),
             at: HashPosition::START,
-            broken_off: BTreeMap::new(),
-            round: 0,
             policy: None,
             threshold: Threshold::default(),
             census: Census::default(),
@@ -103,13 +110,22 @@ impl Hand {
         }
     }
 
-    /// Whose turn it is, of so many partitions: behind the last one a new round begins.
-    pub fn partition(&mut self, partitions: usize) -> usize {
-        if self.partition >= partitions {
-            (self.partition, self.round) = (0, self.round + 1);
-            self.threshold.fade();
-        }
-        self.partition
+    /// What it has seen counts less for each round since its last stint.
+    pub(super) fn begin(&mut self, stint: Stint) {
+        (self.stint.round..stint.round).take(u32::BITS as usize).for_each(|_| self.threshold.fade());
+        self.stint = stint;
+    }
+
+    /// The number of its last stint.
+    #[must_use]
+    pub fn stint_number(&self) -> usize {
+        self.stint.number
+    }
+
+    /// Whose turn it is, unless its stint has ended.
+    #[must_use]
+    pub fn partition(&self) -> Option<usize> {
+        self.stint.partitions.clone().next()
     }
 
     /// Is all of that partition still to come?
@@ -121,25 +137,26 @@ impl Hand {
     /// Skips what it has passed of that partition before it broke off; true if there is any such. Else the keys at
     /// the front of one that is often held would age faster than the others.
     pub fn resume(&mut self) -> bool {
-        self.broken_off.remove(&self.partition).map(|at| self.at = at).is_some()
+        self.stint.broken_off.remove(&self.stint.partitions.start).map(|at| self.at = at).is_some()
     }
 
     /// Goes on to the next partition, and leaves the rest of this one for the next round.
     pub fn break_off(&mut self) {
         if !self.is_at_start() {
-            self.broken_off.insert(self.partition, self.at);
+            self.stint.broken_off.insert(self.stint.partitions.start, self.at);
         }
         self.advance();
     }
 
     /// Goes on to the next partition: nothing of this one is to go.
     pub fn leave(&mut self) {
-        self.broken_off.remove(&self.partition);
+        self.stint.broken_off.remove(&self.stint.partitions.start);
         self.advance();
     }
 
     fn advance(&mut self) {
-        (self.partition, self.at) = (self.partition + 1, HashPosition::START);
+        self.stint.partitions.start += 1;
+        self.at = HashPosition::START;
     }
 
     /// Makes room in the next segment of the partition whose turn it is, records it, and goes on. On primaries only.
@@ -193,7 +210,7 @@ impl Hand {
             self.threshold = Threshold::default();
         }
         // High ages take their steps in different rounds in different partitions.
-        let turn = self.round + self.partition;
+        let turn = self.stint.round + self.stint.partitions.start;
         let (usual, now) = (self.census, seconds(wish.now_ms));
         let (keys_per_byte, mut keys, mut all_bytes, mut bytes) = (usual.keys_per_byte(), 0, 0, 0);
         self.candidates.clear();

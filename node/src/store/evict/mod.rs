@@ -4,7 +4,8 @@
 //! Not here: when that is done, and how much (`limit`).
 //!
 //! A `hand` goes round through all segments, as that of a clock, and gives each key a *coldness*. Those go that are among
-//! the coldest of all that it has seen lately (`threshold`), however few keys their own segment has.
+//! the coldest of all that it has seen lately (`threshold`), however few keys their own segment has. Where several threads make
+//! room at once, each has a hand, and they share the way (`dial`).
 //!
 //! **By use**, coldness is the time since the last use over the number of uses (`heat`), more for large keys and less for
 //! small ones; after Hyperbolic Caching (Blankstein et al., USENIX ATC 2017). As in S3-FIFO (Yang et al., SOSP 2023), a key
@@ -12,6 +13,7 @@
 //! Copies see no reads, and are told (`uses`).
 
 mod census;
+mod dial;
 mod ghost;
 mod hand;
 mod heat;
@@ -21,6 +23,7 @@ mod uses;
 use super::reserved::is_reserved;
 use super::{EntryRef, Keyspace};
 
+pub use dial::Dial;
 pub(super) use ghost::Ghost;
 pub use hand::{Hand, ROUND_SHARE, Visit, Wish};
 pub(super) use heat::Heat;

@@ -1,5 +1,6 @@
 //! What the policies let go, whether the keys share a partition or have one each.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use rand::SeedableRng;
@@ -17,7 +18,10 @@ struct Cache {
     partitions: Vec<Keyspace>,
     keys: usize,
     wish: Wish,
-    hand: Hand,
+    dial: Dial,
+    /// So many make room in turns, with these hands.
+    threads: usize,
+    lent: VecDeque<Box<Hand>>,
 }
 
 impl Cache {
@@ -27,13 +31,16 @@ impl Cache {
             partitions: (0..partitions).map(|_| Keyspace::new(5)).collect(),
             keys: 0,
             wish: Wish { policy, share: ROUND_SHARE, bytes_max: usize::MAX, now_ms: 0 },
-            hand: Hand::new(Random::seed_from_u64(1)),
+            dial: Dial::new(Random::seed_from_u64(1)),
+            threads: 1,
+            lent: VecDeque::new(),
         }
     }
 
-    /// With all keys in one partition, with some dozen in each, and with hardly one.
-    fn of_each_kind(policy: &str) -> [Self; 3] {
-        [1, 64, 4096].map(|partitions| Self::new(partitions, policy))
+    /// With all keys in one partition, with some dozen in each, and with hardly one; the last with four threads too.
+    fn of_each_kind(policy: &str) -> [Self; 4] {
+        [(1, 1), (64, 1), (4096, 1), (4096, 4)]
+            .map(|(partitions, threads)| Self { threads, ..Self::new(partitions, policy) })
     }
 
     fn keyspace(&mut self, key: &[u8]) -> &mut Keyspace {
@@ -73,9 +80,20 @@ impl Cache {
     fn shrink_to(&mut self, keys: usize) {
         let mut effects = Effects::new(false);
         while self.keys > keys {
-            let at = self.hand.partition(self.partitions.len());
-            self.keys -= self.hand.visit(&mut self.partitions[at], &self.wish, &mut effects).evicted;
+            let wish = self.wish;
+            self.keys -= self.with_hand(|hand, keyspace| hand.visit(keyspace, &wish, &mut effects).evicted);
         }
+    }
+
+    /// With the partition whose turn it is.
+    fn with_hand<R>(&mut self, work: impl FnOnce(&mut Hand, &mut Keyspace) -> R) -> R {
+        let lend = || self.dial.lend(self.partitions.len(), usize::MAX);
+        self.lent.extend(std::iter::from_fn(lend).take(self.threads - self.lent.len()));
+        let mut hand = self.lent.pop_front().expect("one is always to be had");
+        let at = hand.partition().expect("it was lent for one");
+        let outcome = work(&mut hand, &mut self.partitions[at]);
+        self.dial.take_back(hand);
+        outcome
     }
 }
 
@@ -237,26 +255,27 @@ fn only_keys_with_a_deadline_go_where_that_is_the_policy_and_the_soonest_first()
 fn a_hand_that_has_to_leave_a_partition_again_and_again_still_comes_to_all_of_its_keys() {
     let mut cache = Cache::new(1, "allkeys-lru");
     (0..2000).for_each(|number| cache.put(number, 500, None));
-    let (keyspace, wish) = (&mut cache.partitions[0], Wish { share: 0.0, ..cache.wish });
-    let mut seen = 0;
+    let (wish, mut seen) = (Wish { share: 0.0, ..cache.wish }, 0);
     for visit in 0..100 {
-        cache.hand.partition(1);
-        assert_eq!(cache.hand.resume(), visit > 0);
-        seen += cache.hand.visit(keyspace, &wish, &mut Effects::new(false)).keys;
-        if cache.hand.is_at_start() {
+        let has_ended = cache.with_hand(|hand, keyspace| {
+            assert_eq!(hand.resume(), visit > 0);
+            seen += hand.visit(keyspace, &wish, &mut Effects::new(false)).keys;
+            hand.partition().inspect(|_| hand.break_off()).is_none()
+        });
+        if has_ended {
             break;
         }
-        cache.hand.break_off();
     }
     assert_eq!(seen, 2000);
 
-    cache.hand.partition(1);
-    cache.hand.visit(keyspace, &wish, &mut Effects::new(false));
+    cache.with_hand(|hand, keyspace| hand.visit(keyspace, &wish, &mut Effects::new(false)));
     for go_on in [Hand::break_off, Hand::leave] {
-        go_on(&mut cache.hand);
-        cache.hand.partition(1);
+        cache.with_hand(|hand, _| go_on(hand));
     }
-    assert!(!cache.hand.resume(), "nothing is kept of a partition that was left for good");
+    assert!(
+        !cache.with_hand(|hand, _| hand.resume()),
+        "nothing is kept of a partition that was left for good"
+    );
 }
 
 #[test]
@@ -276,10 +295,12 @@ fn keys_without_a_deadline_are_not_looked_at_again_and_again_but_go_once_they_ha
     let mut cache = Cache::new(1, "volatile-lru");
     (0..1900).for_each(|number| cache.put(number, 10, None));
     (2000..2500).for_each(|number| cache.put(number, 10, Some(9000)));
-    let (keyspace, mut effects) = (&mut cache.partitions[0], Effects::new(false));
-    assert!(keyspace.ghost.heap_bytes() <= 256, "nor do they make the ghost larger");
+    assert!(cache.partitions[0].ghost.heap_bytes() <= 256, "nor do they make the ghost larger");
     let idle = Wish { share: 0.0, ..cache.wish };
-    let looked: Vec<_> = (0..20).map(|_| cache.hand.visit(keyspace, &idle, &mut effects).keys).collect();
+    let look =
+        |hand: &mut Hand, keyspace: &mut Keyspace| hand.visit(keyspace, &idle, &mut Effects::new(false));
+    let looked: Vec<_> = (0..20).map(|_| cache.with_hand(look).keys).collect();
+    let keyspace = &mut cache.partitions[0];
     assert!(looked[10..].iter().all(|&keys| keys <= 100), "{looked:?}");
     for key in (0..1900_u64).step_by(2).map(u64::to_le_bytes) {
         keyspace.set_deadline(keyspace.place(&key), Some(9000));
@@ -296,9 +317,12 @@ fn a_copy_is_told_three_times_of_a_key_that_is_always_used_and_never_of_others()
     let (idle, copy, mut told) = (Wish { share: 0.0, ..cache.wish }, &mut copy.partitions[0], Vec::new());
     for _ in 0..20 {
         cache.ask(0..1);
-        cache.hand.visit(&mut cache.partitions[0], &idle, &mut Effects::new(true));
-        if !cache.hand.report.is_empty() {
-            copy.adopt_uses(cache.hand.report.copied());
+        let report = cache.with_hand(|hand, keyspace| {
+            hand.visit(keyspace, &idle, &mut Effects::new(true));
+            hand.report.copied().to_vec()
+        });
+        if !report.is_empty() {
+            copy.adopt_uses(&report);
             let uses = |number: u64| copy.peek(&number.to_le_bytes(), 0).expect("it is there").frequency();
             told.push((uses(0), (1..50).map(uses).sum::<u8>()));
         }

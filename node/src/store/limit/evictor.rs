@@ -1,25 +1,26 @@
 //! Makes room, a segment at a time, wherever this node is primary.
 //!
-//! For: going round through the partitions, for a bounded time at once, and what a whole round has seen that may go.
-//! Not here: how much has to go (`limit`, `peers`), which keys do (`evict`).
+//! For: going on through the partitions, for a bounded time at once, on any number of threads.
+//! Not here: how much has to go (`limit`, `peers`), which keys do (`evict`), what a whole round has seen (`rounds`).
+//!
+//! Its lock is held to borrow a hand and to bring it back, never during a visit.
+
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 
+use super::rounds::{Outlook, Rounds, Tally};
 use crate::admin::stats::Counter;
 use crate::dispatch::{publish, track};
 use crate::env::random::random;
-use crate::executor::worker_number;
+use crate::executor::{lock, worker_number};
 use crate::node::Node;
 use crate::replication::effect::Effects;
-use crate::store::evict::{Hand, Policy, ROUND_SHARE, Visit, Wish};
+use crate::store::evict::{Dial, Hand, Policy, Visit, Wish};
 use crate::store::partition::{Partition, Role};
 use crate::store::row::AT_ONCE;
 
-/// By this factor more is taken than is wanted, if a round finds as much as the last: keys differ in size.
-const SPARE: f64 = 1.5;
-/// The most that goes in one round: if all keys went until it is enough, the hot ones would go too.
-const SHARE_MAX: f64 = 0.5;
 /// Looks at a key or a partition in one step, some hundred microseconds.
 const LOOKS: usize = 8192;
 /// A key that goes takes as long as so many looks.
@@ -28,16 +29,59 @@ const LOOKS_PER_EVICTION: usize = 16;
 const TRIES: usize = 100;
 /// So much of what has gone beyond need counts for later, bytes: by then the room of a larger value is taken again.
 const CREDIT_MAX: u64 = 2 << 20;
+/// While keys that go have more bytes on average, one thread evicts at a time: else each would take one, where one is
+/// enough for all.
+const SMALL_BYTES_MAX: u64 = 64 << 10;
 
 /// Where evicting goes on.
 pub(super) struct Evictor {
     /// Only what this other node has a copy of goes.
     copied_by: Option<NodeId>,
-    effects: Effects,
-    hand: Hand,
+    desk: Mutex<Desk>,
+    /// A hand has come back.
+    returned: Condvar,
+}
+
+/// What a thread does that gets no hand, since others make room.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum IfBusy {
+    /// It waits, about as long as a step takes.
+    Wait,
+    /// It makes none.
+    Leave,
+}
+
+/// What the threads share.
+struct Desk {
+    dial: Dial,
+    #[expect(clippy::vec_box, reason = "they are handed on")]
+    effects: Vec<Box<Effects>>,
+    /// Hands that are lent, and threads that wait for one.
+    lent: usize,
+    waiting: usize,
+    /// The last step has found keys, and small ones.
+    is_plenty: bool,
     rounds: Option<Rounds>,
     /// What has gone beyond what was due, bytes: keys go as a whole.
     credit: u64,
+}
+
+/// What a thread has borrowed.
+struct Loan {
+    hand: Box<Hand>,
+    effects: Box<Effects>,
+    /// What it has found with that hand.
+    tally: Tally,
+}
+
+/// How far a step has come.
+#[derive(Default)]
+struct Step {
+    /// Bytes that are to be free, and those that are.
+    wanted: u64,
+    freed: u64,
+    evicted: u64,
+    looks: usize,
 }
 
 /// Why a partition is left out.
@@ -48,51 +92,43 @@ enum Skip {
     NotNow,
 }
 
-/// What the last round has seen.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Outlook {
-    /// What may still go, bytes.
-    pub(super) may_go: u64,
-    /// It has seen all of every partition.
-    pub(super) is_whole: bool,
-    /// Rounds since room was wanted.
-    pub(super) rounds: u32,
+impl Step {
+    fn is_over(&self) -> bool {
+        self.freed >= self.wanted || self.looks >= LOOKS
+    }
+
+    fn has_found_plenty(&self) -> bool {
+        self.freed < self.evicted * SMALL_BYTES_MAX
+    }
 }
 
-/// A look at everything, again and again, for as long as room is wanted.
-#[derive(Default)]
-struct Rounds {
-    /// Those that have ended.
-    ended: u32,
-    /// Ends of partitions that were passed in this one. The first begins at the first of them.
-    passed: usize,
-    /// What this one has seen that may still go, bytes.
-    may_go: u64,
-    /// What this one has freed, bytes.
-    freed: u64,
-    /// A partition could not be seen in this one, or not all of it.
-    is_blind: bool,
-    outlook: Option<Outlook>,
-    /// So many whole ones in a row have freed less than was still wanted: each doubles the share that goes.
-    scarce: u8,
-}
+impl Desk {
+    fn new() -> Self {
+        let dial = Dial::new(random());
+        Self { dial, effects: Vec::new(), lent: 0, waiting: 0, is_plenty: false, rounds: None, credit: 0 }
+    }
 
-impl Rounds {
-    /// The end of a partition, one of so many, while so much is wanted.
-    fn pass(&mut self, partitions: usize, wanted: u64) {
-        let has_begun = self.passed > 0;
-        self.passed += 1;
-        if self.passed > partitions {
-            self.ended += 1;
-            self.outlook =
-                Some(Outlook { may_go: self.may_go, is_whole: !self.is_blind, rounds: self.ended });
-            self.scarce =
-                if self.freed < wanted { self.scarce.saturating_add((!self.is_blind).into()) } else { 0 };
-            // This end is the next one's beginning.
-            self.passed = 1;
+    /// A hand for one of so many partitions; there always is one while no other is lent.
+    fn lend(&mut self, partitions: usize) -> Option<Loan> {
+        if self.lent > 0 && !self.is_plenty {
+            return None;
         }
-        if !has_begun || self.passed == 1 {
-            (self.may_go, self.freed, self.is_blind) = (0, 0, false);
+        let until = self.rounds.as_ref().map_or(usize::MAX, |rounds| rounds.until(partitions));
+        let hand = self.dial.lend(partitions, until)?;
+        self.lent += 1;
+        let effects = self.effects.pop().unwrap_or_else(|| Box::new(Effects::new(true)));
+        Some(Loan { hand, effects, tally: Tally::default() })
+    }
+
+    /// It comes back while so many bytes are wanted.
+    fn take_back(&mut self, Loan { hand, effects, tally }: Loan, partitions: usize, wanted: u64) {
+        let stint = hand.stint_number();
+        self.dial.take_back(hand);
+        self.effects.push(effects);
+        self.lent -= 1;
+        if let Some(rounds) = &mut self.rounds {
+            rounds.note(stint, tally);
+            rounds.pass(self.dial.ended(), partitions, wanted);
         }
     }
 }
@@ -100,78 +136,114 @@ impl Rounds {
 impl Evictor {
     /// Of what this node is primary of; of that only what `copied_by` has a copy of, if it is given.
     pub(super) fn new(copied_by: Option<NodeId>) -> Self {
-        Self { copied_by, effects: Effects::new(true), hand: Hand::new(random()), rounds: None, credit: 0 }
+        Self { copied_by, desk: Mutex::new(Desk::new()), returned: Condvar::new() }
     }
 
     /// Room is wanted from now on, more than a step or two will make: what a whole round finds is noted.
-    pub(super) fn begin(&mut self) {
-        self.rounds = Some(Rounds::default());
+    pub(super) fn begin(&self) {
+        let mut desk = lock(&self.desk);
+        desk.rounds = Some(Rounds::from_stint(desk.dial.dealt()));
     }
 
     /// There is room again, or none to be made.
-    pub(super) fn end(&mut self) {
-        self.rounds = None;
+    pub(super) fn end(&self) {
+        lock(&self.desk).rounds = None;
     }
 
     /// What the last whole round since the beginning has seen.
     pub(super) fn outlook(&self) -> Option<Outlook> {
-        self.rounds.as_ref()?.outlook
+        lock(&self.desk).rounds.as_ref()?.outlook()
     }
 
     /// Frees so many bytes, as far as one step does; how many of them it has.
-    pub(super) fn pay(&mut self, node: &Node, policy: Policy, due: u64) -> u64 {
-        if due > self.credit {
-            self.credit += self.evict(node, policy, due - self.credit);
+    pub(super) fn pay(&self, node: &Node, policy: Policy, due: u64, if_busy: IfBusy) -> u64 {
+        let mut desk = lock(&self.desk);
+        let credit = desk.credit.min(due);
+        desk.credit -= credit;
+        if credit == due {
+            return due;
         }
-        let paid = self.credit.min(due);
-        self.credit = CREDIT_MAX.min(self.credit - paid);
+        let (mut desk, freed) = self.step(desk, node, policy, due - credit, if_busy);
+        let paid = due.min(credit + freed);
+        desk.credit = CREDIT_MAX.min(desk.credit + credit + freed - paid);
         paid
     }
 
     /// Evicts until `excess` bytes are free, for a bounded time; bytes that are.
-    pub(super) fn evict(&mut self, node: &Node, policy: Policy, excess: u64) -> u64 {
-        let may_go = self
-            .outlook()
-            .map_or(u64::MAX, |outlook| outlook.may_go)
-            .min(node.store().counted_bytes())
-            .max(1);
-        let urgency = f64::from(self.rounds.as_ref().map_or(0, |rounds| rounds.scarce)).exp2();
-        let wish = Wish {
-            policy,
-            share: ((SPARE * excess as f64 / may_go as f64).max(ROUND_SHARE) * urgency).min(SHARE_MAX),
-            bytes_max: excess.max(CREDIT_MAX) as usize,
-            now_ms: node.clock().wall_ms(),
-        };
-        let (mut freed, mut looks, is_leased) = (0, 0, node.is_leased());
-        while freed < excess && looks < LOOKS {
-            let (visit, bytes) = self.visit(node, &wish, is_leased).unwrap_or_else(|skip| {
+    pub(super) fn evict(&self, node: &Node, policy: Policy, excess: u64) -> u64 {
+        if excess == 0 { 0 } else { self.step(lock(&self.desk), node, policy, excess, IfBusy::Wait).1 }
+    }
+
+    fn step<'a>(
+        &'a self,
+        mut desk: MutexGuard<'a, Desk>,
+        node: &Node,
+        policy: Policy,
+        wanted: u64,
+        if_busy: IfBusy,
+    ) -> (MutexGuard<'a, Desk>, u64) {
+        let (mut step, partitions) = (Step { wanted, ..Step::default() }, node.store().len());
+        let share = Rounds::share(desk.rounds.as_ref(), wanted, node.store().counted_bytes());
+        while !step.is_over() {
+            let Some(mut loan) = desk.lend(partitions) else {
+                if if_busy == IfBusy::Leave {
+                    break;
+                }
+                desk.waiting += 1;
+                desk = self.returned.wait(desk).unwrap_or_else(PoisonError::into_inner);
+                desk.waiting -= 1;
+                continue;
+            };
+            drop(desk);
+            let (bytes_max, now_ms) = (wanted.max(CREDIT_MAX) as usize, node.clock().wall_ms());
+            self.work(node, &Wish { policy, share, bytes_max, now_ms }, &mut loan, &mut step);
+            desk = lock(&self.desk);
+            desk.take_back(loan, partitions, wanted);
+            if step.is_over() {
+                desk.is_plenty = step.has_found_plenty();
+            }
+            if desk.waiting > 0 {
+                self.returned.notify_all();
+            }
+        }
+        (desk, step.freed)
+    }
+
+    /// Visits segments until the step is over, or the hand's stint.
+    fn work(&self, node: &Node, wish: &Wish, loan: &mut Loan, step: &mut Step) {
+        let is_leased = node.is_leased();
+        while let Some(id) = loan.hand.partition().filter(|_| !step.is_over()) {
+            let (visit, bytes) = self.visit(node, wish, loan, id, is_leased).unwrap_or_else(|skip| {
                 match skip {
-                    Skip::Nothing => self.hand.leave(),
+                    Skip::Nothing => loan.hand.leave(),
                     Skip::NotNow => {
-                        self.hand.break_off();
-                        self.note_blind();
+                        loan.hand.break_off();
+                        loan.tally.is_blind = true;
                     }
                 }
                 (Visit::default(), 0)
             });
-            freed += bytes;
-            looks += 1 + visit.keys + visit.evicted * LOOKS_PER_EVICTION;
-            if let Some(rounds) = &mut self.rounds {
-                let left = (visit.bytes as u64).saturating_sub(bytes);
-                rounds.may_go += node.limit.overhead.freed_by(left, node.store().counted_bytes());
-                rounds.freed += bytes;
-                if self.hand.is_at_start() {
-                    rounds.pass(node.store().len(), excess);
-                }
+            step.freed += bytes;
+            step.evicted += visit.evicted as u64;
+            step.looks += 1 + visit.keys + visit.evicted * LOOKS_PER_EVICTION;
+            let left = (visit.bytes as u64).saturating_sub(bytes);
+            if left > 0 {
+                loan.tally.may_go += node.limit.overhead.freed_by(left, node.store().counted_bytes());
             }
+            loan.tally.freed += bytes;
         }
-        freed
     }
 
     /// Makes room in the segment whose turn it is; also the bytes that are free now.
-    fn visit(&mut self, node: &Node, wish: &Wish, is_leased: bool) -> Result<(Visit, u64), Skip> {
-        let id = self.hand.partition(node.store().len());
-        if id.is_multiple_of(AT_ONCE) && self.hand.is_at_start() {
+    fn visit(
+        &self,
+        node: &Node,
+        wish: &Wish,
+        Loan { hand, effects, tally }: &mut Loan,
+        id: usize,
+        is_leased: bool,
+    ) -> Result<(Visit, u64), Skip> {
+        if id.is_multiple_of(AT_ONCE) && hand.is_at_start() {
             node.store().warm_fronts(id);
         }
         let id = id as PartitionId;
@@ -200,17 +272,14 @@ impl Evictor {
         if self.copied_by.is_some_and(is_stuck) || !is_leased || !primary.ask_to_remove() {
             return Err(Skip::NotNow);
         }
-        if self.hand.resume() {
-            self.note_blind();
-        }
-        self.hand.spared = node.limit.pins.of(id);
-        let effects = &mut self.effects;
+        tally.is_blind |= hand.resume();
+        hand.spared = node.limit.pins.of(id);
         effects.begin(primary.is_followed(), node.clients.tracker.is_wanted());
         effects.notices.want(node.live.notify_classes());
         let before = keyspace.memory_bytes();
-        let visit = self.hand.visit(keyspace, wish, effects);
+        let visit = hand.visit(keyspace, wish, effects);
         let freed = before.saturating_sub(keyspace.memory_bytes());
-        primary.report_uses(id, &self.hand.report);
+        primary.report_uses(id, &hand.report);
         if visit.evicted == 0 {
             return Ok((visit, freed as u64));
         }
@@ -224,31 +293,47 @@ impl Evictor {
         node.stats.of(worker_number()).add(Counter::Evicted, visit.evicted as u64);
         Ok((visit, freed as u64))
     }
-
-    fn note_blind(&mut self) {
-        if let Some(rounds) = &mut self.rounds {
-            rounds.is_blind = true;
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const PARTITIONS: usize = 48;
+
+    fn finish(desk: &mut Desk, mut loan: Loan, may_go: u64) {
+        while loan.hand.partition().is_some() {
+            loan.hand.leave();
+        }
+        loan.tally.may_go = may_go;
+        desk.take_back(loan, PARTITIONS, 0);
+    }
+
     #[test]
-    fn a_round_has_seen_everything_once_and_tells_whether_something_was_held() {
-        // The rest of the partition at which it began counts nothing, since all of it comes later.
-        let mut rounds = Rounds { may_go: 1000, ..Rounds::default() };
-        let mut pass = |bytes, is_blind| {
-            rounds.may_go += bytes;
-            rounds.is_blind |= is_blind;
-            rounds.pass(3, 0);
-            rounds.outlook.map(|outlook| (outlook.may_go, outlook.is_whole))
-        };
-        let first = [pass(1, false), pass(10, false), pass(20, false), pass(30, false)];
-        assert_eq!(first, [None, None, None, Some((60, true))]);
-        assert_eq!([pass(1, true), pass(1, false), pass(1, false)][2], Some((3, false)));
-        assert_eq!([pass(2, false), pass(2, false), pass(2, false)][2], Some((6, true)));
+    fn several_threads_evict_at_once_only_while_small_keys_are_found() {
+        let found = |evicted, freed| Step { evicted, freed, ..Step::default() }.has_found_plenty();
+        assert_eq!(
+            [found(7, 700), found(1, 1 << 20), found(0, 0), found(0, 500)],
+            [true, false, false, false]
+        );
+        let mut desk = Desk::new();
+        let _first = desk.lend(PARTITIONS).expect("no other is lent");
+        assert!(desk.lend(PARTITIONS).is_none());
+        desk.is_plenty = true;
+        assert_eq!(desk.lend(PARTITIONS).and_then(|loan| loan.hand.partition()), Some(16));
+    }
+
+    #[test]
+    fn nothing_is_concluded_before_the_slowest_hand_has_ended_its_part_of_the_round() {
+        let mut desk = Desk { is_plenty: true, rounds: Some(Rounds::from_stint(0)), ..Desk::new() };
+        let outlook = |desk: &Desk| desk.rounds.as_ref().and_then(Rounds::outlook).map(|it| it.may_go);
+        let [first, slow, last] = [(); 3].map(|()| desk.lend(PARTITIONS).expect("there are three stints"));
+        finish(&mut desk, first, 1);
+        finish(&mut desk, last, 2);
+        assert!(desk.lend(PARTITIONS).is_none(), "the first would count twice");
+        assert_eq!(outlook(&desk), None);
+        finish(&mut desk, slow, 1000);
+        assert_eq!(outlook(&desk), Some(1003));
+        assert!(desk.lend(PARTITIONS).is_some());
     }
 }

@@ -11,13 +11,14 @@
 //! are would lose all of its keys. What a write pays goes by that share too (`shares`).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use korum_protocol::id::Epoch;
 use tokio::sync::Notify;
 
-use super::evictor::Evictor;
+use super::evictor::{Evictor, IfBusy};
 use super::{Excess, OUT_OF_MEMORY, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
 use crate::executor::lock;
@@ -48,13 +49,16 @@ pub(super) struct Here {
     expected: AtomicU64,
     /// There is such a write, or a value comes for which there is no room.
     asked: Notify,
+    evictor: Evictor,
+    /// Written under the lock of the work.
+    spent: ArcSwapOption<Spent>,
     work: Mutex<Work>,
 }
 
+/// What the task holds during a step. A write comes here only when it is told to wait.
+#[derive(Default)]
 struct Work {
-    evictor: Evictor,
     search: Option<Search>,
-    spent: Option<Spent>,
     /// When a write was last told to wait.
     put_off: Tick,
 }
@@ -91,12 +95,13 @@ struct Spent {
 
 impl Here {
     pub(super) fn new() -> Self {
-        let work = Work { evictor: Evictor::new(None), search: None, spent: None, put_off: Tick::default() };
         Self {
             awaited: AtomicU64::new(0),
             expected: AtomicU64::new(0),
             asked: Notify::new(),
-            work: Mutex::new(work),
+            evictor: Evictor::new(None),
+            spent: ArcSwapOption::empty(),
+            work: Mutex::default(),
         }
     }
 
@@ -106,15 +111,8 @@ impl Here {
         if node.limit.overhead.used(0, excess.limit) + bytes as u64 > excess.limit {
             return Room::None(OUT_OF_MEMORY);
         }
-        let mut work = match self.work.try_lock() {
-            Ok(work) => work,
-            Err(TryLockError::Poisoned(work)) => work.into_inner(),
-            // Somebody makes room.
-            Err(TryLockError::WouldBlock) if !excess.is_pressing() => return Room::Enough,
-            Err(TryLockError::WouldBlock) => self.lock(),
-        };
         let shares = node.limit.shares.load();
-        match work.spent {
+        match self.spent() {
             Some(spent) if spent.policy == policy && is_too_little(spent.left, excess.bytes) => {
                 // A little too much is for the other primaries to mend.
                 if !excess.is_pressing() && shares.part(node.id()) < 1.0 {
@@ -130,11 +128,13 @@ impl Here {
                 let pays_more = excess.is_pressing() || shares.part(node.id()) >= 1.0;
                 let price = if pays_more { (PAYS * price).max(1.0) } else { price };
                 let due = excess.bytes.min((bytes as f64 * price.min(PAYS)) as u64);
-                if work.evictor.pay(node, policy, due) == due || !excess.is_pressing() {
+                let if_busy = if excess.is_pressing() { IfBusy::Wait } else { IfBusy::Leave };
+                if self.evictor.pay(node, policy, due, if_busy) == due || !excess.is_pressing() {
                     return Room::Enough;
                 }
             }
         }
+        let mut work = self.lock();
         work.put_off = node.clock().now();
         self.expected.fetch_max(bytes as u64, Relaxed);
         drop(work);
@@ -147,7 +147,7 @@ impl Here {
     /// True if some have gone.
     pub(super) fn pay_excess(&self, node: &Node) -> bool {
         let due = node.policy().zip(node.excess(0));
-        due.is_some_and(|(policy, excess)| self.lock().evictor.pay(node, policy, excess.bytes) > 0)
+        due.is_some_and(|(policy, excess)| self.evictor.pay(node, policy, excess.bytes, IfBusy::Wait) > 0)
     }
 
     /// Has the task look at once whether room is missing.
@@ -169,11 +169,9 @@ impl Here {
         }
         if bytes >= expected {
             self.expected.store(0, Relaxed);
-        } else if let Some(policy) = policy.filter(|_| !has_paid && node.excess(expected).is_some())
-            && let Ok(mut work) = self.work.try_lock()
-        {
+        } else if let Some(policy) = policy.filter(|_| !has_paid && node.excess(expected).is_some()) {
             let price = node.limit.shares.load().price(node.id());
-            work.evictor.pay(node, policy, (bytes as f64 * (PAYS * price).min(PAYS)) as u64);
+            self.evictor.pay(node, policy, (bytes as f64 * (PAYS * price).min(PAYS)) as u64, IfBusy::Leave);
         }
     }
 
@@ -195,13 +193,13 @@ impl Here {
             let holds = spent.epoch == epoch || now < spent.until;
             holds && spent.policy == policy && is_too_little(spent.left, excess.bytes)
         };
-        if awaited == 0 && work.spent.is_some_and(is_known) {
+        if awaited == 0 && self.spent().is_some_and(is_known) {
             return Pace::Done;
         }
         let mut search = match work.search {
             Some(search) if search.policy == policy => search,
             _ => {
-                work.evictor.begin();
+                self.evictor.begin();
                 Search {
                     since: now,
                     epoch,
@@ -217,9 +215,9 @@ impl Here {
         if search.own < 1.0 && !excess.is_pressing() && !node.limit.is_awaited() {
             // Writes pay for themselves, here and at the others. But those give without writes too.
             if node.limit.shares.load().price(node.id()) > BEHIND_PRICE {
-                work.evictor.pay(node, policy, excess.asked_at_once());
+                self.evictor.pay(node, policy, excess.asked_at_once(), IfBusy::Wait);
             }
-            work.spent = work.spent.filter(|spent| search.freed <= spent.left);
+            self.forget_spent_if(|spent| search.freed > spent.left);
             self.end(node, &mut work);
             return Pace::Done;
         }
@@ -228,27 +226,27 @@ impl Here {
         }
         let may_wait = search.own < 1.0
             && now.since(search.progressed) < patience(policy)
-            && work.spent.is_none_or(|spent| now.since(spent.until) >= IN_VAIN);
+            && self.spent().is_none_or(|spent| now.since(spent.until) >= IN_VAIN);
         let due = if may_wait { search.due(excess.bytes) } else { excess.bytes };
-        let freed = work.evictor.evict(node, policy, due);
+        let freed = self.evictor.evict(node, policy, due);
         if freed > 0 {
             (search.freed, search.freed_at) = (search.freed + freed, now);
         }
         work.search = Some(search);
         if freed >= excess.bytes {
-            work.spent = work.spent.filter(|spent| !is_too_little(spent.left, excess.bytes));
+            self.forget_spent_if(|spent| is_too_little(spent.left, excess.bytes));
             self.end(node, &mut work);
             return Pace::Done;
         }
-        let outlook = work.evictor.outlook();
+        let outlook = self.evictor.outlook();
         if let Some(outlook) = outlook.filter(|outlook| is_too_little(outlook.may_go, due - freed.min(due))) {
             // Others may still make room, or a partition that somebody holds has keys that may go.
             if may_wait || !outlook.is_whole && now.since(search.freed_at) < PATIENCE {
                 return if may_wait || freed == 0 { Pace::Wait } else { Pace::Go };
             }
             let trust = (now.since(search.since) / outlook.rounds * TRUST).clamp(TRUST_MIN, TRUST_MAX);
-            work.spent =
-                Some(Spent { policy, left: outlook.may_go, until: now + trust, epoch: search.epoch });
+            let spent = Spent { policy, left: outlook.may_go, until: now + trust, epoch: search.epoch };
+            self.spent.store(Some(Arc::new(spent)));
             self.expected.store(0, Relaxed);
             self.end(node, &mut work);
             return Pace::Done;
@@ -259,7 +257,7 @@ impl Here {
     /// Whoever waits may look again.
     fn end(&self, node: &Node, work: &mut Work) {
         work.search = None;
-        work.evictor.end();
+        self.evictor.end();
         self.awaited.store(0, Relaxed);
         node.notify_changed();
     }
@@ -267,6 +265,16 @@ impl Here {
     /// Waits until somebody [asks](Self::ask).
     pub(super) async fn asked(&self) {
         self.asked.notified().await;
+    }
+
+    fn spent(&self) -> Option<Spent> {
+        self.spent.load().as_deref().copied()
+    }
+
+    fn forget_spent_if(&self, is_refuted: impl FnOnce(Spent) -> bool) {
+        if self.spent().is_some_and(is_refuted) {
+            self.spent.store(None);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Work> {

@@ -16,7 +16,7 @@ use arc_swap::ArcSwap;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 
-use super::evictor::Evictor;
+use super::evictor::{Evictor, IfBusy};
 use super::here::is_too_little;
 use super::{OUT_OF_MEMORY_THERE, PATIENCE, Pace, Room, patience};
 use crate::env::Tick;
@@ -187,13 +187,17 @@ impl Peer {
             return if work.is_in_vain { Room::None(OUT_OF_MEMORY_THERE) } else { unpaid };
         }
         self.evict(node, policy, &mut work);
-        if is_pressing && work.evictor.pay(node, policy, bytes) == bytes { Room::Enough } else { unpaid }
+        if is_pressing && work.evictor.pay(node, policy, bytes, IfBusy::Wait) == bytes {
+            Room::Enough
+        } else {
+            unpaid
+        }
     }
 
     /// One step for what it has asked; bytes that have gone.
     fn evict(&self, node: &Node, policy: Policy, work: &mut Work) -> u64 {
         let short = self.short.load(Relaxed);
-        let freed = work.evictor.pay(node, policy, short);
+        let freed = work.evictor.pay(node, policy, short, IfBusy::Wait);
         if freed > 0 {
             work.evicted_at = self.link.appended_last();
             // It may have said meanwhile that there is room.
