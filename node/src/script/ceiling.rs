@@ -26,20 +26,28 @@ thread_local! {
 /// # Errors
 /// When the interpreter cannot be limited.
 pub fn set(lua: &Lua, bytes: usize) -> mlua::Result<()> {
-    if LIFTED.get().is_some() {
+    if is_lifted() {
         LIFTED.set(Some(bytes));
         return Ok(());
     }
     lua.set_memory_limit(bytes).map(drop)
 }
 
-/// Makes values that take at most so many bytes. `work` runs no code of a script, and makes nothing else by this.
+/// Can no allocation fail now?
+#[inline]
+pub fn is_lifted() -> bool {
+    LIFTED.get().is_some()
+}
+
+/// Makes values that take at most so many bytes, with all that `work` makes by this. That runs no code of a script.
 ///
 /// # Errors
 /// Those of `work`.
 #[inline]
 pub fn make<R>(lua: &Lua, bytes: usize, work: impl FnOnce() -> mlua::Result<R>) -> mlua::Result<R> {
-    debug_assert!(LIFTED.get().is_none());
+    if is_lifted() {
+        return work();
+    }
     let ceiling = lua.set_memory_limit(0)?;
     if lua.used_memory().saturating_add(bytes) <= ceiling.min(LIFTED_BYTES_MAX) {
         LIFTED.set(Some(ceiling));

@@ -37,7 +37,7 @@ pub fn note_coroutine() {
     HAS_COROUTINES.set(true);
 }
 
-/// A function of the host for scripts; each is to be made by this.
+/// A function of the host for scripts that is seldom called, with values that mlua holds; the others are of `stack`.
 ///
 /// # Errors
 /// When there is no memory for it.
@@ -46,16 +46,21 @@ pub fn function<A: FromLuaMulti, R: IntoLuaMulti>(
     work: impl Fn(&Lua, A) -> mlua::Result<R> + 'static,
 ) -> mlua::Result<Function> {
     lua.create_function(move |lua, words: MultiValue| {
-        if HAS_COROUTINES.get() || lua.inspect_stack(SHALLOW_CALLS_MAX, |_| ()).is_some() {
-            RESTS.set(true);
-            lua.gc_stop();
-        }
-        // Behind the rest, since making a string of a number may collect.
-        let arguments = A::from_lua_args(words, 1, None, lua);
-        let results = arguments.and_then(|arguments| work(lua, arguments)?.into_lua_multi(lua));
-        go_on(lua);
-        results
+        // Making a string of a number may collect, too.
+        in_host(lua, || work(lua, A::from_lua_args(words, 1, None, lua)?)?.into_lua_multi(lua))
     })
+}
+
+/// All that a function of the host does is done in this.
+#[inline]
+pub fn in_host<R>(lua: &Lua, work: impl FnOnce() -> R) -> R {
+    if HAS_COROUTINES.get() || lua.inspect_stack(SHALLOW_CALLS_MAX, |_| ()).is_some() {
+        RESTS.set(true);
+        lua.gc_stop();
+    }
+    let outcome = work();
+    go_on(lua);
+    outcome
 }
 
 /// Ends a rest. Where code of the script runs, any function of the host that has called it had stack for that.

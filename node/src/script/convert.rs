@@ -17,31 +17,23 @@
 use korum_protocol::resp::{Reply, ReplyWriter, integer};
 use korum_protocol::rope::{HELD_BYTES_MIN, Mark};
 
-use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
-
 use super::ceiling::VALUE_BYTES;
 use super::format::general;
+use super::stack::{Item, Stack, Table};
 
 /// Bytes of the reply of a script.
 const REPLY_BYTES_MAX: usize = 128 << 20;
 /// How deep tables in a reply may stand in each other: Redis' stack ends at about as many.
 const DEPTH_MAX: usize = 100;
 
+/// Fields that make a table something else than an array; the first counts.
+const FIELDS: [&str; 7] = ["err", "ok", "double", "map", "set", "big_number", "verbatim_string"];
 /// Values of a reply between two questions whether to go on.
 const VALUES: usize = 4096;
 /// A reply takes at most so many times its length in an interpreter: none of its values is shorter than three bytes.
 pub const REPLY_TIMES: usize = VALUE_BYTES / 3;
 /// The longest text of a number.
-const NUMBER_BYTES: usize = 24;
-
-/// As what a value is read that does not matter: any is true or false, and mlua holds nothing for that.
-pub type Unheld = bool;
-
-/// What values take at most as texts, bytes.
-#[must_use]
-pub fn bytes_of(values: &MultiValue) -> usize {
-    values.iter().map(|value| value.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len())).sum()
-}
+pub const NUMBER_BYTES: usize = 24;
 
 /// About what an encoded reply takes to become a value, bytes. Values of a short one are not counted.
 #[must_use]
@@ -62,73 +54,77 @@ enum Ended {
     Stopped,
 }
 
-/// A reply as a value. `is_resp3`: the script has asked for RESP3.
-///
-/// # Errors
-/// When there is no memory for it.
-pub fn to_lua(lua: &Lua, reply: &Reply, is_resp3: bool) -> mlua::Result<Value> {
-    let text = |bytes: &[u8]| lua.create_string(bytes).map(Value::String);
-    let field = |name: &str, value: Value| field(lua, name, value);
-    match reply {
-        Reply::Simple(bytes) => field("ok", text(bytes)?),
-        Reply::Error(bytes) => field("err", text(bytes)?),
-        Reply::Integer(number) => Ok(Value::Number(*number as f64)),
-        Reply::Bulk(bytes) => text(bytes),
-        Reply::Null => Ok(if is_resp3 { Value::Nil } else { Value::Boolean(false) }),
-        Reply::Array(values) | Reply::Push(values) => {
-            let table = lua.create_table_with_capacity(values.len(), 0)?;
-            for (at, value) in values.iter().enumerate() {
-                table.raw_set(at + 1, to_lua(lua, value, is_resp3)?)?;
-            }
-            Ok(Value::Table(table))
-        }
-        Reply::Map(pairs) => {
-            let table = lua.create_table_with_capacity(0, pairs.len())?;
-            for (key, value) in pairs {
-                table.raw_set(to_lua(lua, key, is_resp3)?, to_lua(lua, value, is_resp3)?)?;
-            }
-            field("map", Value::Table(table))
-        }
-        Reply::Set(values) => {
-            let table = lua.create_table_with_capacity(0, values.len())?;
-            for value in values {
-                table.raw_set(to_lua(lua, value, is_resp3)?, true)?;
-            }
-            field("set", Value::Table(table))
-        }
-        Reply::Double(number) => field("double", Value::Number(*number)),
-        Reply::Boolean(value) => Ok(Value::Boolean(*value)),
-        Reply::BigNumber(digits) => field("big_number", text(digits)?),
-        Reply::Verbatim { format, text: bytes } => {
-            let table = lua.create_table_with_capacity(0, 2)?;
-            table.raw_set("format", lua.create_string(format)?)?;
-            table.raw_set("string", lua.create_string(bytes)?)?;
-            field("verbatim_string", Value::Table(table))
-        }
+/// The interpreter has no room for reading it.
+impl From<mlua::Error> for Ended {
+    fn from(_: mlua::Error) -> Self {
+        Self::TooLarge
     }
 }
 
-/// The same for the encoded reply at the front of `input`, which it leaves behind that, without decoding it first. `None` for
-/// an error, and for what only RESP3 has.
+/// Pushes a reply as a value. `is_resp3`: the script has asked for RESP3.
 ///
 /// # Errors
 /// When there is no memory for it.
-pub fn plain_to_lua(lua: &Lua, input: &mut &[u8]) -> mlua::Result<Option<Value>> {
-    Ok(Some(match Plain::read(input) {
-        None => return Ok(None),
-        Some(Plain::Null) => Value::Boolean(false),
-        Some(Plain::Integer(number)) => Value::Number(number as f64),
-        Some(Plain::Bulk(text)) => Value::String(lua.create_string(text)?),
-        Some(Plain::Simple(text)) => field(lua, "ok", LuaString::wrap(text))?,
-        Some(Plain::Array(length)) => {
-            let table = lua.create_table_with_capacity(length, 0)?;
-            for at in 1..=length {
-                let Some(value) = plain_to_lua(lua, input)? else { return Ok(None) };
-                table.raw_set(at, value)?;
-            }
-            Value::Table(table)
+pub fn push_reply(stack: &Stack<'_>, reply: &Reply, is_resp3: bool) -> mlua::Result<()> {
+    let push = |reply| push_reply(stack, reply, is_resp3);
+    let fill = |key, value: &dyn Fn() -> mlua::Result<()>| {
+        push(key)?;
+        value()?;
+        stack.set_field().map(drop)
+    };
+    match reply {
+        Reply::Simple(bytes) => push_field(stack, "ok", Item::String(bytes)),
+        Reply::Error(bytes) => push_field(stack, "err", Item::String(bytes)),
+        Reply::Integer(number) => stack.push(Item::Number(*number as f64)),
+        Reply::Bulk(bytes) => stack.push(Item::String(bytes)),
+        Reply::Null => stack.push(if is_resp3 { Item::Nil } else { Item::Boolean(false) }),
+        Reply::Array(values) | Reply::Push(values) => {
+            stack.push_table(values.len(), 0)?;
+            (1..)
+                .zip(values)
+                .try_for_each(|(number, value)| push(value).and_then(|()| stack.set_item(number)))
         }
-    }))
+        Reply::Map(pairs) => push_wrapped(stack, "map", || {
+            stack.push_table(0, pairs.len())?;
+            pairs.iter().try_for_each(|(key, value)| fill(key, &|| push(value)))
+        }),
+        Reply::Set(values) => push_wrapped(stack, "set", || {
+            stack.push_table(0, values.len())?;
+            values.iter().try_for_each(|value| fill(value, &|| stack.push(Item::Boolean(true))))
+        }),
+        Reply::Double(number) => push_field(stack, "double", Item::Number(*number)),
+        Reply::Boolean(value) => stack.push(Item::Boolean(*value)),
+        Reply::BigNumber(digits) => push_field(stack, "big_number", Item::String(digits)),
+        Reply::Verbatim { format, text } => push_wrapped(stack, "verbatim_string", || {
+            push_field(stack, "format", Item::String(format.as_ref()))?;
+            set_field(stack, "string", || stack.push(Item::String(text)))
+        }),
+    }
+}
+
+/// The same for the encoded reply at the front of `input`, which it leaves behind that, without decoding it first. False for
+/// an error, and for what only RESP3 has: then parts of it may have been pushed.
+///
+/// # Errors
+/// When there is no memory for it.
+pub fn push_plain(stack: &Stack<'_>, input: &mut &[u8]) -> mlua::Result<bool> {
+    match Plain::read(input) {
+        None => return Ok(false),
+        Some(Plain::Null) => stack.push(Item::Boolean(false))?,
+        Some(Plain::Integer(number)) => stack.push(Item::Number(number as f64))?,
+        Some(Plain::Bulk(text)) => stack.push(Item::String(text))?,
+        Some(Plain::Simple(text)) => push_field(stack, "ok", Item::String(text))?,
+        Some(Plain::Array(length)) => {
+            stack.push_table(length, 0)?;
+            for number in 1..=length {
+                if !push_plain(stack, input)? {
+                    return Ok(false);
+                }
+                stack.set_item(number)?;
+            }
+        }
+    }
+    Ok(true)
 }
 
 /// A reply of RESP2 that is no error; of an array, its length.
@@ -156,25 +152,30 @@ impl<'r> Plain<'r> {
     }
 }
 
-/// A table of one field.
-fn field(lua: &Lua, name: &str, value: impl IntoLua) -> mlua::Result<Value> {
-    let table = lua.create_table_with_capacity(0, 1)?;
-    table.raw_set(name, value)?;
-    Ok(Value::Table(table))
-}
-
-/// The error reply of a command as a value.
+/// Pushes a table of one field.
 ///
 /// # Errors
 /// When there is no memory for it.
-pub fn error(lua: &Lua, text: &str) -> mlua::Result<Value> {
-    field(lua, "err", text)
+pub fn push_field(stack: &Stack<'_>, name: &str, value: Item<'_>) -> mlua::Result<()> {
+    push_wrapped(stack, name, || stack.push(value))
+}
+
+/// The same with what `value` pushes.
+fn push_wrapped(stack: &Stack<'_>, name: &str, value: impl FnOnce() -> mlua::Result<()>) -> mlua::Result<()> {
+    stack.push_table(0, 1)?;
+    set_field(stack, name, value)
+}
+
+fn set_field(stack: &Stack<'_>, name: &str, value: impl FnOnce() -> mlua::Result<()>) -> mlua::Result<()> {
+    stack.push(Item::String(name.as_bytes()))?;
+    value()?;
+    stack.set_field().map(drop)
 }
 
 /// Writes the value of a script as its reply; an error instead, if values are left behind `longest` bytes. Every so many values it is
 /// asked whether it shall go on; if not, nothing is written.
 pub fn reply(
-    value: &Value,
+    value: Item<'_>,
     is_resp3: bool,
     longest: usize,
     goes_on: &mut dyn FnMut() -> bool,
@@ -204,7 +205,12 @@ struct Form<'g> {
     goes_on: &'g mut dyn FnMut() -> bool,
 }
 
-fn write(value: &Value, form: &mut Form<'_>, reply: &mut ReplyWriter<'_>, depth: usize) -> Result<(), Ended> {
+fn write(
+    value: Item<'_>,
+    form: &mut Form<'_>,
+    reply: &mut ReplyWriter<'_>,
+    depth: usize,
+) -> Result<(), Ended> {
     form.values += 1;
     if form.values.is_multiple_of(VALUES) && !(form.goes_on)() {
         return Err(Ended::Stopped);
@@ -214,75 +220,97 @@ fn write(value: &Value, form: &mut Form<'_>, reply: &mut ReplyWriter<'_>, depth:
         return Err(Ended::TooLarge);
     }
     match value {
-        Value::String(text) => reply.bulk(&text.as_bytes()),
-        Value::Integer(number) => reply.integer(*number),
-        Value::Number(number) => reply.integer(cut(*number)),
-        Value::Boolean(value) if form.is_resp3 => reply.boolean(*value),
-        Value::Boolean(true) => reply.integer(1),
-        Value::Table(_) if depth > DEPTH_MAX => reply.error("ERR reached lua stack limit"),
-        Value::Table(table) => return write_table(table, form, reply, depth + 1),
+        Item::String(text) => reply.bulk(text),
+        Item::Number(number) => reply.integer(cut(number)),
+        Item::Boolean(value) if form.is_resp3 => reply.boolean(value),
+        Item::Boolean(true) => reply.integer(1),
+        Item::Table(_) if depth > DEPTH_MAX => reply.error("ERR reached lua stack limit"),
+        Item::Table(table) => return write_table(table, form, reply, depth + 1),
         _ => reply.null(),
     }
     Ok(())
 }
 
 fn write_table(
-    table: &Table,
+    table: Table<'_>,
     form: &mut Form<'_>,
     reply: &mut ReplyWriter<'_>,
     depth: usize,
 ) -> Result<(), Ended> {
-    let get = |name: &str| table.raw_get::<Value>(name).unwrap_or(Value::Nil);
-    if let Value::String(text) = get("err") {
-        reply.error_bytes(&text.as_bytes());
-        return Ok(());
-    }
-    if let Value::String(text) = get("ok") {
-        reply.simple(&text.to_string_lossy());
-        return Ok(());
-    }
-    let double = match get("double") {
-        Value::Number(number) => Some(number),
-        Value::Integer(number) => Some(number as f64),
-        _ => None,
-    };
-    if let Some(number) = double {
-        reply.double(&general(number, 17));
-        return Ok(());
-    }
-    if let Value::Table(map) = get("map") {
-        reply.map(map.pairs::<Unheld, Unheld>().count());
-        for pair in map.pairs::<Value, Value>() {
-            let (key, value) = pair.map_err(|_| Ended::TooLarge)?;
-            write(&key, form, reply, depth)?;
-            write(&value, form, reply, depth)?;
-        }
-        return Ok(());
-    }
-    if let Value::Table(set) = get("set") {
-        reply.set(set.pairs::<Unheld, Unheld>().count());
-        for pair in set.pairs::<Value, Value>() {
-            write(&pair.map_err(|_| Ended::TooLarge)?.0, form, reply, depth)?;
-        }
-        return Ok(());
-    }
-    if let Value::String(digits) = get("big_number") {
-        reply.big_number(&digits.to_string_lossy());
-        return Ok(());
-    }
-    if let Value::Table(verbatim) = get("verbatim_string") {
-        let part = |name: &str| verbatim.raw_get::<LuaString>(name).ok();
-        if let (Some(format), Some(text)) = (part("format"), part("string")) {
-            let mut letters = format.to_string_lossy();
-            letters.truncate(letters.floor_char_boundary(3));
-            reply.verbatim(&format!("{letters:<3}"), &text.as_bytes());
+    for name in FIELDS {
+        if table.field(Item::String(name.as_bytes()), |value| write_field(name, value, form, reply, depth))? {
             return Ok(());
         }
     }
-    let element = |at: usize| table.raw_get::<Value>(at).unwrap_or(Value::Nil);
-    let count = table.sequence_values::<Unheld>().count();
+    let mut count = 0;
+    while table.item(count + 1, |item| Ok::<_, Ended>(!matches!(item, Item::Nil)))? {
+        count += 1;
+    }
     reply.array(count);
-    (1..=count).try_for_each(|at| write(&element(at), form, reply, depth))
+    (1..=count).try_for_each(|number| table.item(number, |item| write(item, form, reply, depth)))
+}
+
+/// Writes the reply that one of the [`FIELDS`] stands for; false if it has no such value.
+fn write_field(
+    name: &str,
+    value: Item<'_>,
+    form: &mut Form<'_>,
+    reply: &mut ReplyWriter<'_>,
+    depth: usize,
+) -> Result<bool, Ended> {
+    match (value, name) {
+        (Item::String(text), "err") => reply.error_bytes(text),
+        (Item::String(text), "ok") => reply.simple(&String::from_utf8_lossy(text)),
+        (Item::Number(number), "double") => reply.double(&general(number, 17)),
+        (Item::Table(map), "map") => {
+            reply.map(count_pairs(map)?);
+            map.each(|key, value| {
+                write(key, form, reply, depth)?;
+                write(value, form, reply, depth).map(|()| true)
+            })?;
+        }
+        (Item::Table(set), "set") => {
+            reply.set(count_pairs(set)?);
+            set.each(|member, _| write(member, form, reply, depth).map(|()| true))?;
+        }
+        (Item::String(digits), "big_number") => reply.big_number(&String::from_utf8_lossy(digits)),
+        (Item::Table(parts), "verbatim_string") => {
+            return parts.field(Item::String(b"format"), |format| {
+                parts.field(Item::String(b"string"), |text| Ok(write_verbatim(format, text, reply)))
+            });
+        }
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+fn write_verbatim(format: Item<'_>, text: Item<'_>, reply: &mut ReplyWriter<'_>) -> bool {
+    let (Item::String(format), Item::String(text)) = (format, text) else { return false };
+    let letters = String::from_utf8_lossy(format);
+    reply.verbatim(&format!("{:<3}", &letters[..letters.floor_char_boundary(3)]), text);
+    true
+}
+
+fn count_pairs(table: Table<'_>) -> mlua::Result<usize> {
+    let mut count = 0;
+    let counted = table.each(|_, _| {
+        count += 1;
+        Ok(true)
+    });
+    counted.map(|()| count)
+}
+
+/// The number of the item that this is the key of, unless it is that of another field.
+#[must_use]
+pub fn item_number(key: Item<'_>) -> Option<usize> {
+    let Item::Number(number) = key else { return None };
+    usize::try_from(whole(number)?).ok().filter(|&number| number > 0)
+}
+
+/// A number that is whole, and fits.
+#[must_use]
+pub fn whole(number: f64) -> Option<i64> {
+    Some(cut(number)).filter(|&whole| whole as f64 == number)
 }
 
 /// A number as an integer, as C casts it: what does not fit is the least of all.

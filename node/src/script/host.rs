@@ -17,13 +17,14 @@ use korum_protocol::limits::KEY_BYTES_MAX;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ProtocolVersion, Reply, ReplyDecoder, ReplyWriter};
 use korum_protocol::rope::HELD_BYTES_MIN;
-use mlua::{Lua, MultiValue, Value};
+use mlua::Lua;
 use smallvec::SmallVec;
 
 use super::ceiling::make;
-use super::convert::{REPLY_TIMES, bytes_in_lua, bytes_of, plain_to_lua, to_lua};
+use super::convert::{NUMBER_BYTES, REPLY_TIMES, bytes_in_lua, push_plain, push_reply};
 use super::format::general;
 use super::invoke::Host;
+use super::stack::{Item, Stack};
 use super::watch::Watch;
 use crate::acl::log::Denied;
 use crate::command::growth::{growth, may_grow};
@@ -59,16 +60,20 @@ const BYTE: Duration = Duration::from_nanos(2);
 type Buffer = SmallVec<[u8; 256]>;
 type Ranges = SmallVec<[Range<usize>; 8]>;
 
+/// What the arguments of a command take at most as texts, bytes.
+fn bytes_of(words: &Stack<'_>) -> usize {
+    words.arguments().map(|word| if let Item::String(text) = word { text.len() } else { NUMBER_BYTES }).sum()
+}
+
 /// The arguments of a command, as one buffer of so many `bytes`, and where each stands in it.
-fn arguments(words: &MultiValue, bytes: usize) -> Result<(Buffer, Ranges), &'static str> {
+fn arguments(words: &Stack<'_>, bytes: usize) -> Result<(Buffer, Ranges), &'static str> {
     let mut buffer = Buffer::with_capacity(bytes);
-    let mut ranges = Ranges::with_capacity(words.len());
-    for word in words {
+    let mut ranges = Ranges::with_capacity(words.count());
+    for word in words.arguments() {
         let start = buffer.len();
         match word {
-            Value::String(text) => buffer.extend_from_slice(&text.as_bytes()),
-            Value::Integer(number) => buffer.extend_from_slice(general(*number as f64, 17).as_bytes()),
-            Value::Number(number) => buffer.extend_from_slice(general(*number, 17).as_bytes()),
+            Item::String(text) => buffer.extend_from_slice(text),
+            Item::Number(number) => buffer.extend_from_slice(general(number, 17).as_bytes()),
             _ => return Err(NOT_TEXT),
         }
         ranges.push(start..buffer.len());
@@ -89,7 +94,7 @@ fn rights_of(call: &Call<'_>) -> Result<Option<Arc<User>>, String> {
 ///
 /// # Errors
 /// With the text of the error when there is no such command.
-pub fn may_run(rights: Option<&User>, words: &MultiValue) -> Result<bool, &'static str> {
+pub fn may_run(rights: Option<&User>, words: &Stack<'_>) -> Result<bool, &'static str> {
     let (buffer, ranges) = arguments(words, bytes_of(words))?;
     let args = Args::new(&buffer, &ranges);
     if args.is_empty() {
@@ -145,11 +150,11 @@ impl Host for Commands<'_, '_> {
         self.stop_at_bound(lua);
     }
 
-    fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
-        let (watch, bytes) = (self.watch, bytes_of(words));
+    fn invoke(&mut self, stack: &Stack<'_>) -> mlua::Result<Result<(), String>> {
+        let (lua, watch, bytes) = (stack.lua, self.watch, bytes_of(stack));
         let is_resp3 = watch.is_resp3();
         self.room_for_command(lua, bytes)?;
-        let (mut short, ranges) = match arguments(words, bytes) {
+        let (mut short, ranges) = match arguments(stack, bytes) {
             Ok(arguments) => arguments,
             Err(text) => return Ok(Err(text.to_owned())),
         };
@@ -173,14 +178,14 @@ impl Host for Commands<'_, '_> {
         }
         let bytes_max = size.saturating_mul(REPLY_TIMES);
         // An array of RESP3 may have other kinds anywhere, and would be made twice.
-        if !(is_resp3 && out.starts_with(b"*"))
-            && let Some(value) = make(lua, bytes_max, || plain_to_lua(lua, &mut &out[..]))?
+        if !(is_resp3 && out.starts_with(b"*")) && make(lua, bytes_max, || push_plain(stack, &mut &out[..]))?
         {
-            return Ok(Ok(value));
+            return Ok(Ok(()));
         }
+        stack.clear();
         Ok(match ReplyDecoder::new().decode(&mut std::mem::take(out)) {
             Ok(Some(Reply::Error(text))) => Err(String::from_utf8_lossy(&text).into_owned()),
-            Ok(Some(reply)) => Ok(make(lua, bytes_max, || to_lua(lua, &reply, is_resp3))?),
+            Ok(Some(reply)) => Ok(make(lua, bytes_max, || push_reply(stack, &reply, is_resp3))?),
             Ok(None) | Err(_) => Err("ERR the reply is too large for a script".to_owned()),
         })
     }

@@ -4,19 +4,20 @@
 //! Not here: what a command may do, and does (`host`).
 
 use korum_protocol::rope::HELD_BYTES_MIN;
-use mlua::{Lua, MultiValue, Value};
+use mlua::Lua;
 use scoped_tls_hkt::scoped_thread_local;
 
-use super::convert::error;
+use super::convert::push_field;
 use super::raise;
+use super::stack::{Item, Stack};
 
 /// What a script asks of its partition.
 pub trait Host {
-    /// Runs a command: its reply, or the text of its error.
+    /// Runs the command of the arguments, and pushes its reply; or else gives the text of its error.
     ///
     /// # Errors
     /// When the interpreter has no memory left, or the script is stopped.
-    fn invoke(&mut self, lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>>;
+    fn invoke(&mut self, stack: &Stack<'_>) -> mlua::Result<Result<(), String>>;
 
     /// Returns when there is room for what the script holds, also `outside` its interpreter, and for `more`; both are bytes.
     ///
@@ -66,21 +67,21 @@ pub fn room_for_text(lua: &Lua, text: &[u8]) -> mlua::Result<()> {
 ///
 /// # Errors
 /// With that of the command.
-pub fn call(lua: &Lua, words: &MultiValue) -> mlua::Result<Value> {
-    invoke(lua, words)?.map_err(raise::reply)
+pub fn call(stack: &Stack<'_>) -> mlua::Result<()> {
+    invoke(stack)?.map_err(raise::reply)
 }
 
 /// `redis.pcall`: the same, with an error as a value too.
 ///
 /// # Errors
 /// When the interpreter has no memory left.
-pub fn pcall(lua: &Lua, words: &MultiValue) -> mlua::Result<Value> {
-    invoke(lua, words)?.or_else(|text| error(lua, &text))
+pub fn pcall(stack: &Stack<'_>) -> mlua::Result<()> {
+    invoke(stack)?.or_else(|text| push_field(stack, "err", Item::String(text.as_bytes())))
 }
 
-fn invoke(lua: &Lua, words: &MultiValue) -> mlua::Result<Result<Value, String>> {
+fn invoke(stack: &Stack<'_>) -> mlua::Result<Result<(), String>> {
     if !HOST.is_set() {
         return Err(mlua::Error::RecursiveMutCallback);
     }
-    HOST.with(|host| host.invoke(lua, words))
+    HOST.with(|host| host.invoke(stack))
 }

@@ -6,14 +6,16 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use mlua::{Lua, LuaString, MultiValue, Table, Value};
+use mlua::{Lua, Table};
+use smallvec::SmallVec;
 
 use super::ceiling::{self, VALUE_BYTES};
-use super::convert::Unheld;
+use super::convert::item_number;
 use super::format::general;
 use super::invoke::room_for_text;
+use super::stack::{self, Item, Stack};
 use super::watch::Watch;
-use super::{collector, raise};
+use super::{arguments, raise};
 
 /// How deep tables and texts may nest, as in lua-cjson.
 const DEPTH_MAX: usize = 1000;
@@ -31,40 +33,31 @@ const VALUES: usize = 4096;
 pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let watched = Rc::clone(watch);
-    let encoder = move |lua: &Lua, words: MultiValue| {
-        let value = only(lua, words)?;
-        let mut encoder = Encoder { lua, watch: &watched, out: Vec::with_capacity(FIRST_BYTES), values: 0 };
-        encoder.encode(&value, 0)?;
-        ceiling::string(lua, &encoder.out)
-    };
-    table.raw_set("encode", collector::function(lua, encoder)?)?;
+    table.raw_set("encode", stack::function(lua, move |stack| encode(stack, &watched))?)?;
     let watched = Rc::clone(watch);
-    let decoder = move |lua: &Lua, words: MultiValue| {
-        let text = match only(lua, words)? {
-            Value::String(text) => text,
-            Value::Integer(number) => lua.create_string(general(number as f64, 14))?,
-            Value::Number(number) => lua.create_string(general(number, 14))?,
-            other => {
-                let text = format!("string expected, got {}", other.type_name());
-                return Err(raise::bad_argument(lua, 1, &text));
-            }
-        };
-        let bytes = text.as_bytes();
-        let mut decoder = Decoder { lua, watch: &watched, text: &bytes, at: 0, values: 0 };
-        // A value takes two bytes of a text at least.
-        let decoded = ceiling::make(lua, bytes.len() * VALUE_BYTES / 2, || decoder.document())?;
-        decoded.map_err(|problem| raise::at(lua, problem))
-    };
-    table.raw_set("decode", collector::function(lua, decoder)?)?;
+    table.raw_set("decode", stack::function(lua, move |stack| decode(stack, &watched))?)?;
     Ok(table)
 }
 
+fn encode(stack: &Stack<'_>, watch: &Watch) -> mlua::Result<()> {
+    let mut encoder = Encoder { lua: stack.lua, watch, out: Vec::with_capacity(FIRST_BYTES), values: 0 };
+    encoder.encode(only(stack)?, 0)?;
+    stack.push(Item::String(&encoder.out))
+}
+
+fn decode(stack: &Stack<'_>, watch: &Watch) -> mlua::Result<()> {
+    only(stack)?;
+    let text = arguments::text(stack, 1)?;
+    let mut decoder = Decoder { stack, watch, text: &text, at: 0, values: 0 };
+    // A value takes two bytes of a text at least.
+    let decoded = ceiling::make(stack.lua, text.len() * VALUE_BYTES / 2, || decoder.document())?;
+    decoded.map_err(|problem| raise::at(stack.lua, problem))
+}
+
 /// The only argument.
-fn only(lua: &Lua, mut words: MultiValue) -> mlua::Result<Value> {
-    match words.pop_front() {
-        Some(value) if words.is_empty() => Ok(value),
-        _ => Err(raise::bad_argument(lua, 1, "expected 1 argument")),
-    }
+fn only<'s>(stack: &'s Stack<'_>) -> mlua::Result<Item<'s>> {
+    let value = stack.get(0).filter(|_| stack.count() == 1);
+    value.ok_or_else(|| raise::bad_argument(stack.lua, 1, "expected 1 argument"))
 }
 
 struct Encoder<'l> {
@@ -76,26 +69,26 @@ struct Encoder<'l> {
 
 impl Encoder<'_> {
     /// A value that stands in so many tables.
-    fn encode(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
+    fn encode(&mut self, value: Item<'_>, depth: usize) -> mlua::Result<()> {
         self.look()?;
-        let Value::Table(table) = value else { return self.scalar(value) };
+        let Item::Table(table) = value else { return self.scalar(value) };
         if let Some(length) = self.array_length(table, depth + 1)? {
-            for at in 1..=length {
-                self.out.push(if at == 1 { b'[' } else { b',' });
-                self.encode(&table.raw_get(at)?, depth + 1)?;
+            for number in 1..=length {
+                self.out.push(if number == 1 { b'[' } else { b',' });
+                table.item(number, |item| self.encode(item, depth + 1))?;
             }
             self.out.push(b']');
             return Ok(());
         }
         self.out.push(b'{');
-        for (at, pair) in table.pairs().enumerate() {
-            let (key, value) = pair?;
-            if at > 0 {
+        let start = self.out.len();
+        table.each(|key, value| {
+            if self.out.len() > start {
                 self.out.push(b',');
             }
-            self.key(&key)?;
-            self.encode(&value, depth + 1)?;
-        }
+            self.key(key)?;
+            self.encode(value, depth + 1).map(|()| true)
+        })?;
         self.out.push(b'}');
         Ok(())
     }
@@ -113,18 +106,16 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn scalar(&mut self, value: &Value) -> mlua::Result<()> {
+    fn scalar(&mut self, value: Item<'_>) -> mlua::Result<()> {
         let out = &mut self.out;
-        match *value {
-            Value::Nil => out.extend_from_slice(b"null"),
-            Value::LightUserData(pointer) if pointer.0.is_null() => out.extend_from_slice(b"null"),
-            Value::Boolean(value) => out.extend_from_slice(if value { b"true" } else { b"false" }),
-            Value::Integer(number) => out.extend_from_slice(general(number as f64, 14).as_bytes()),
-            Value::Number(number) if !number.is_finite() => {
+        match value {
+            Item::Nil | Item::Null => out.extend_from_slice(b"null"),
+            Item::Boolean(value) => out.extend_from_slice(if value { b"true" } else { b"false" }),
+            Item::Number(number) if !number.is_finite() => {
                 return Err(raise::at(self.lua, "Cannot serialise number: must not be NaN or Inf"));
             }
-            Value::Number(number) => out.extend_from_slice(general(number, 14).as_bytes()),
-            Value::String(ref text) => encode_string(&text.as_bytes(), out),
+            Item::Number(number) => out.extend_from_slice(general(number, 14).as_bytes()),
+            Item::String(text) => encode_string(text, out),
             _ => {
                 let text = format!("Cannot serialise {}: type not supported", value.type_name());
                 return Err(raise::at(self.lua, text));
@@ -133,15 +124,10 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn key(&mut self, key: &Value) -> mlua::Result<()> {
+    fn key(&mut self, key: Item<'_>) -> mlua::Result<()> {
         match key {
-            Value::String(text) => encode_string(&text.as_bytes(), &mut self.out),
-            Value::Integer(number) => {
-                self.out.extend_from_slice(format!("\"{}\"", general(*number as f64, 14)).as_bytes());
-            }
-            Value::Number(number) => {
-                self.out.extend_from_slice(format!("\"{}\"", general(*number, 14)).as_bytes());
-            }
+            Item::String(text) => encode_string(text, &mut self.out),
+            Item::Number(number) => encode_string(general(number, 14).as_bytes(), &mut self.out),
             _ => {
                 let text = "Cannot serialise table: table key must be a number or string";
                 return Err(raise::at(self.lua, text));
@@ -152,15 +138,16 @@ impl Encoder<'_> {
     }
 
     /// The length of a table whose keys are all positive whole numbers; `None` for any other, and for an empty one.
-    fn array_length(&self, table: &Table, depth: usize) -> mlua::Result<Option<usize>> {
+    fn array_length(&self, table: stack::Table<'_>, depth: usize) -> mlua::Result<Option<usize>> {
         if depth > DEPTH_MAX {
             return Err(raise::at(self.lua, format!("Cannot serialise, excessive nesting ({depth})")));
         }
-        let (mut most, mut count) = (0, 0);
-        for pair in table.pairs::<Value, Unheld>() {
-            let Value::Integer(number @ 1..) = pair?.0 else { return Ok(None) };
-            (most, count) = (most.max(number as usize), count + 1);
-        }
+        let (mut most, mut count) = (Some(0), 0);
+        table.each(|key, _| {
+            (most, count) = (most.zip(item_number(key)).map(|(most, number)| number.max(most)), count + 1);
+            mlua::Result::Ok(most.is_some())
+        })?;
+        let Some(most) = most else { return Ok(None) };
         if most > SPARSE_SAFE && most > count * SPARSE_RATIO {
             return Err(raise::at(self.lua, "Cannot serialise table: excessively sparse array"));
         }
@@ -186,7 +173,7 @@ fn encode_string(text: &[u8], out: &mut Vec<u8>) {
 }
 
 struct Decoder<'l, 't> {
-    lua: &'l Lua,
+    stack: &'l Stack<'l>,
     watch: &'l Watch,
     text: &'t [u8],
     at: usize,
@@ -206,7 +193,7 @@ enum Token<'t> {
     Colon,
     Text(Cow<'t, [u8]>),
     Number(f64),
-    Word(Value),
+    Word(Item<'static>),
     End,
     Invalid(&'static str),
 }
@@ -222,7 +209,7 @@ impl Token<'_> {
             Self::Colon => "T_COLON",
             Self::Text(_) => "T_STRING",
             Self::Number(_) => "T_NUMBER",
-            Self::Word(Value::Boolean(_)) => "T_BOOLEAN",
+            Self::Word(Item::Boolean(_)) => "T_BOOLEAN",
             Self::Word(_) => "T_NULL",
             Self::End => "T_END",
             Self::Invalid(why) => why,
@@ -230,29 +217,30 @@ impl Token<'_> {
     }
 }
 
-/// A value, or what is wrong; the outer error is the interpreter's.
-type Decoded = mlua::Result<Result<Value, String>>;
+/// What is wrong, if anything; the outer error is the interpreter's.
+type Decoded = mlua::Result<Result<(), String>>;
 
-/// A table that is being decoded.
+/// A table that is being decoded. It stands on the stack, an object with the key whose value comes next.
 enum Unfinished {
-    Array { table: Table, length: usize },
-    Object { table: Table, key: LuaString },
+    Array { length: usize },
+    Object,
 }
 
 impl<'t> Decoder<'_, 't> {
+    /// Pushes its value.
     fn document(&mut self) -> Decoded {
-        let mut open: Vec<Unfinished> = Vec::new();
+        let (stack, mut open) = (self.stack, SmallVec::<[Unfinished; 8]>::new());
         let (mut token, mut at) = self.token();
         loop {
             // A value stands here.
             self.values += 1;
             if self.values.is_multiple_of(VALUES) {
-                self.watch.look(self.lua)?;
+                self.watch.look(stack.lua)?;
             }
-            let mut value = match token {
-                Token::Text(text) => Value::String(self.lua.create_string(text)?),
-                Token::Number(number) => Value::Number(number),
-                Token::Word(value) => value,
+            match token {
+                Token::Text(text) => stack.push(Item::String(&text))?,
+                Token::Number(number) => stack.push(Item::Number(number))?,
+                Token::Word(value) => stack.push(value)?,
                 Token::Open(_) if open.len() >= DEPTH_MAX => {
                     let nested = open.len() + 1;
                     return Ok(Err(format!(
@@ -260,59 +248,53 @@ impl<'t> Decoder<'_, 't> {
                     )));
                 }
                 Token::Open(kind) => {
-                    let table = self.lua.create_table()?;
+                    stack.push_table(0, 0)?;
                     let (first, place) = self.token();
                     match (kind, first) {
-                        (b'{', Token::Close(b'}')) | (b'[', Token::Close(b']')) => Value::Table(table),
+                        (b'{', Token::Close(b'}')) | (b'[', Token::Close(b']')) => {}
                         (b'{', first) => {
-                            let key = match self.key(first, place)? {
-                                Ok(key) => key,
-                                Err(problem) => return Ok(Err(problem)),
-                            };
-                            open.push(Unfinished::Object { table, key });
+                            if let Err(problem) = self.key(first, place)? {
+                                return Ok(Err(problem));
+                            }
+                            open.push(Unfinished::Object);
                             (token, at) = self.token();
                             continue;
                         }
                         (_, first) => {
-                            open.push(Unfinished::Array { table, length: 0 });
+                            open.push(Unfinished::Array { length: 0 });
                             (token, at) = (first, place);
                             continue;
                         }
                     }
                 }
                 other => return Ok(Err(expected("value", &other, at))),
-            };
+            }
             // It belongs into the innermost table, which may end with it, and so on.
             loop {
                 let (next, place) = self.token();
-                let Some(top) = open.last_mut() else {
-                    return Ok(match next {
-                        Token::End => Ok(value),
-                        other => Err(expected("the end", &other, place)),
-                    });
-                };
-                match top {
-                    Unfinished::Array { table, length } => {
+                match open.last_mut() {
+                    None if matches!(next, Token::End) => return Ok(Ok(())),
+                    None => return Ok(Err(expected("the end", &next, place))),
+                    Some(Unfinished::Array { length }) => {
                         *length += 1;
-                        table.raw_set(*length, value)?;
+                        stack.set_item(*length)?;
                         match next {
                             Token::Comma => break,
-                            Token::Close(b']') => value = Value::Table(table.clone()),
+                            Token::Close(b']') => {}
                             other => return Ok(Err(expected("comma or array end", &other, place))),
                         }
                     }
-                    Unfinished::Object { table, key } => {
-                        table.raw_set(&*key, value)?;
+                    Some(Unfinished::Object) => {
+                        stack.set_field()?;
                         match next {
                             Token::Comma => {
                                 let (token, place) = self.token();
-                                match self.key(token, place)? {
-                                    Ok(next) => *key = next,
-                                    Err(problem) => return Ok(Err(problem)),
+                                if let Err(problem) = self.key(token, place)? {
+                                    return Ok(Err(problem));
                                 }
                                 break;
                             }
-                            Token::Close(b'}') => value = Value::Table(table.clone()),
+                            Token::Close(b'}') => {}
                             other => return Ok(Err(expected("comma or object end", &other, place))),
                         }
                     }
@@ -323,12 +305,12 @@ impl<'t> Decoder<'_, 't> {
         }
     }
 
-    /// A key, whose token was just read, and the colon behind it.
-    fn key(&mut self, token: Token<'t>, at: usize) -> mlua::Result<Result<LuaString, String>> {
+    /// Pushes a key, whose token was just read, and reads the colon behind it.
+    fn key(&mut self, token: Token<'t>, at: usize) -> Decoded {
         let Token::Text(key) = token else { return Ok(Err(expected("object key string", &token, at))) };
-        let key = self.lua.create_string(key)?;
+        self.stack.push(Item::String(&key))?;
         let (colon, place) = self.token();
-        Ok(if matches!(colon, Token::Colon) { Ok(key) } else { Err(expected("colon", &colon, place)) })
+        Ok(if matches!(colon, Token::Colon) { Ok(()) } else { Err(expected("colon", &colon, place)) })
     }
 
     /// The next token, and where it stands, counted from 1.
@@ -353,7 +335,7 @@ impl<'t> Decoder<'_, 't> {
 
     fn word(&mut self) -> Token<'t> {
         let rest = &self.text[self.at - 1..];
-        let words = [("true", Value::Boolean(true)), ("false", Value::Boolean(false)), ("null", Value::NULL)];
+        let words = [("true", Item::Boolean(true)), ("false", Item::Boolean(false)), ("null", Item::Null)];
         for (word, value) in words {
             if rest.starts_with(word.as_bytes()) {
                 self.at += word.len() - 1;

@@ -11,11 +11,13 @@
 //! watch     how long a script may go on, for whom it runs, its random numbers; reputation  which have taken long
 //! prelude   the globals that scripts see, in Lua; natives  what it builds them from
 //! host      redis.call: a nested call on the script's partition; invoke  how a script comes to it
+//! stack     values where Lua has them; arguments  those of the host's functions
 //! convert   replies become values of Lua, values of Lua become replies
 //! text, pattern                string.find and kin, bounded
 //! json, msgpack, pack, bits    cjson, cmsgpack, struct, bit
 //! ```
 
+mod arguments;
 pub mod bits;
 pub mod cache;
 mod ceiling;
@@ -38,6 +40,7 @@ pub mod pattern;
 pub mod raise;
 pub mod reputation;
 pub mod runs;
+pub mod stack;
 pub mod text;
 pub mod vm;
 pub mod watch;

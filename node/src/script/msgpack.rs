@@ -5,13 +5,14 @@
 use std::rc::Rc;
 
 use bytes::{Buf, BufMut};
-use mlua::{Lua, LuaString, MultiValue, Table, Value};
+use mlua::{Lua, Table};
 
 use super::ceiling::{self, VALUE_BYTES};
-use super::convert::Unheld;
+use super::convert::{item_number, whole};
 use super::invoke::room_for_text;
+use super::stack::{self, Item, Stack};
 use super::watch::Watch;
-use super::{collector, raise};
+use super::{arguments, raise};
 
 /// Tables nested deeper than this are packed as nil.
 const PACKED_DEPTH_MAX: usize = 16;
@@ -34,32 +35,32 @@ const BAD: &str = "Bad data format in input.";
 pub fn functions(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let watched = Rc::clone(watch);
-    let packer = move |lua: &Lua, values: MultiValue| {
-        if values.is_empty() {
-            return Err(raise::at(lua, "bad argument #0 to 'pack' (MessagePack pack needs input.)"));
-        }
-        let mut packer = Packer { lua, watch: &watched, out: Vec::with_capacity(FIRST_BYTES), values: 0 };
-        values.iter().try_for_each(|value| packer.pack(value, 0))?;
-        if packer.out.len() > PACKED_BYTES_MAX {
-            return Err(raise::at(lua, "the packed string is too long"));
-        }
-        ceiling::string(lua, &packer.out)
-    };
-    table.raw_set("pack", collector::function(lua, packer)?)?;
-    let all = |lua: &Lua, text: LuaString| unpack_some(lua, &text.as_bytes(), usize::MAX, 0, false);
-    table.raw_set("unpack", collector::function(lua, all)?)?;
-    let one = |lua: &Lua, (text, offset): (LuaString, Option<i64>)| {
-        unpack_some(lua, &text.as_bytes(), 1, offset.unwrap_or(0), true)
-    };
-    table.raw_set("unpack_one", collector::function(lua, one)?)?;
-    let some = |lua: &Lua, (text, limit, offset): (LuaString, i64, Option<i64>)| {
-        let (limit, offset) = (usize::try_from(limit).unwrap_or(0), offset.unwrap_or(0));
+    table.raw_set("pack", stack::function(lua, move |stack| pack(stack, &watched))?)?;
+    table.raw_set("unpack", stack::function(lua, |stack| unpack_some(stack, usize::MAX, 0, false))?)?;
+    let one = |stack: &Stack<'_>| unpack_some(stack, 1, arguments::integer_or(stack, 2, 0)?, true);
+    table.raw_set("unpack_one", stack::function(lua, one)?)?;
+    let some = |stack: &Stack<'_>| {
+        let limit = usize::try_from(arguments::integer(stack, 2)?).unwrap_or(0);
+        let offset = arguments::integer_or(stack, 3, 0)?;
         // No limit and no offset: as `unpack`.
         let is_all = limit == 0 && offset == 0;
-        unpack_some(lua, &text.as_bytes(), if is_all { usize::MAX } else { limit }, offset, !is_all)
+        unpack_some(stack, if is_all { usize::MAX } else { limit }, offset, !is_all)
     };
-    table.raw_set("unpack_limit", collector::function(lua, some)?)?;
+    table.raw_set("unpack_limit", stack::function(lua, some)?)?;
     Ok(table)
+}
+
+fn pack(stack: &Stack<'_>, watch: &Watch) -> mlua::Result<()> {
+    let lua = stack.lua;
+    if stack.count() == 0 {
+        return Err(raise::at(lua, "bad argument #0 to 'pack' (MessagePack pack needs input.)"));
+    }
+    let mut packer = Packer { lua, watch, out: Vec::with_capacity(FIRST_BYTES), values: 0 };
+    stack.arguments().try_for_each(|value| packer.pack(value, 0))?;
+    if packer.out.len() > PACKED_BYTES_MAX {
+        return Err(raise::at(lua, "the packed string is too long"));
+    }
+    stack.push(Item::String(&packer.out))
 }
 
 struct Packer<'l> {
@@ -70,7 +71,7 @@ struct Packer<'l> {
 }
 
 impl Packer<'_> {
-    fn pack(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
+    fn pack(&mut self, value: Item<'_>, depth: usize) -> mlua::Result<()> {
         self.values += 1;
         if self.values.is_multiple_of(VALUES) {
             self.watch.look(self.lua)?;
@@ -81,51 +82,45 @@ impl Packer<'_> {
             return Ok(());
         }
         match value {
-            Value::Boolean(value) => out.push(if *value { 0xC3 } else { 0xC2 }),
-            Value::Integer(number) => pack_integer(*number, out),
-            Value::Number(number) if number.fract() == 0.0 && number.abs() < 9.2e18 => {
-                pack_integer(*number as i64, out);
-            }
-            Value::Number(number) if f64::from(*number as f32) == *number => {
-                out.push(0xCA);
-                out.put_f32(*number as f32);
-            }
-            Value::Number(number) => {
-                out.push(0xCB);
-                out.put_f64(*number);
-            }
-            Value::String(text) => {
-                let text = text.as_bytes();
+            Item::Boolean(value) => out.push(if value { 0xC3 } else { 0xC2 }),
+            Item::Number(number) => pack_number(number, out),
+            Item::String(text) => {
                 put_length(text.len(), 0xA0, 32, [Some(0xD9), Some(0xDA), Some(0xDB)], out);
-                out.extend_from_slice(&text);
+                out.extend_from_slice(text);
             }
-            Value::Table(_) if depth >= PACKED_DEPTH_MAX => out.push(0xC0),
-            Value::Table(table) => return self.pack_table(table, depth + 1),
+            Item::Table(table) if depth < PACKED_DEPTH_MAX => return self.pack_table(table, depth + 1),
             _ => out.push(0xC0),
         }
         Ok(())
     }
 
-    fn pack_table(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        let (mut count, mut most, mut is_array) = (0_usize, 0_i64, true);
-        for pair in table.pairs::<Value, Unheld>() {
-            match pair?.0 {
-                Value::Integer(number) if number > 0 => most = most.max(number),
-                _ => is_array = false,
-            }
-            count += 1;
-        }
-        if is_array && most as usize == count {
+    fn pack_table(&mut self, table: stack::Table<'_>, depth: usize) -> mlua::Result<()> {
+        let (mut count, mut most) = (0, Some(0));
+        table.each(|key, _| {
+            (count, most) = (count + 1, most.zip(item_number(key)).map(|(most, number)| number.max(most)));
+            mlua::Result::Ok(true)
+        })?;
+        if most == Some(count) {
             put_length(count, 0x90, 16, [None, Some(0xDC), Some(0xDD)], &mut self.out);
-            return (1..=count).try_for_each(|at| self.pack(&table.raw_get(at)?, depth));
+            return (1..=count).try_for_each(|number| table.item(number, |item| self.pack(item, depth)));
         }
         put_length(count, 0x80, 16, [None, Some(0xDE), Some(0xDF)], &mut self.out);
-        for pair in table.pairs::<Value, Value>() {
-            let (key, value) = pair?;
-            self.pack(&key, depth)?;
-            self.pack(&value, depth)?;
-        }
-        Ok(())
+        table.each(|key, value| {
+            self.pack(key, depth)?;
+            self.pack(value, depth).map(|()| true)
+        })
+    }
+}
+
+fn pack_number(number: f64, out: &mut Vec<u8>) {
+    if let Some(number) = whole(number) {
+        pack_integer(number, out);
+    } else if f64::from(number as f32) == number {
+        out.push(0xCA);
+        out.put_f32(number as f32);
+    } else {
+        out.push(0xCB);
+        out.put_f64(number);
     }
 }
 
@@ -179,32 +174,28 @@ fn put_length(length: usize, fixed: u8, below: usize, forms: [Option<u8>; 3], ou
     }
 }
 
-fn unpack_some(
-    lua: &Lua,
-    text: &[u8],
-    limit: usize,
-    offset: i64,
-    tells_offset: bool,
-) -> mlua::Result<MultiValue> {
+/// Pushes so many values of the first argument; before them where the next one stands, if it `tells_offset`.
+fn unpack_some(stack: &Stack<'_>, limit: usize, offset: i64, tells_offset: bool) -> mlua::Result<()> {
+    let (lua, text) = (stack.lua, arguments::text(stack, 1)?);
     let Some(mut input) = usize::try_from(offset).ok().and_then(|offset| text.get(offset..)) else {
         return Err(raise::at(lua, "Start offset outside of the input."));
     };
-    let mut values = Vec::new();
-    while values.len() < limit && !input.is_empty() {
-        if values.len() >= VALUES_MAX {
+    let mut count = 0;
+    while count < limit && !input.is_empty() {
+        if count >= VALUES_MAX {
             return Err(raise::at(lua, "too many values"));
         }
-        let value = ceiling::make(lua, input.len() * VALUE_BYTES, || Ok(unpack_value(lua, &mut input, 0)))?;
-        values.push(value.map_err(|problem| match problem {
-            Problem::Of(why) => raise::at(lua, why),
-            Problem::Lua(error) => error,
-        })?);
+        match ceiling::make(lua, input.len() * VALUE_BYTES, || Ok(unpack_value(stack, &mut input, 0)))? {
+            Ok(()) => count += 1,
+            Err(Problem::Of(why)) => return Err(raise::at(lua, why)),
+            Err(Problem::Lua(error)) => return Err(error),
+        }
     }
     if tells_offset {
-        let next = if input.is_empty() { -1 } else { (text.len() - input.len()) as i64 };
-        values.insert(0, Value::Integer(next));
+        stack.push(Item::Number(if input.is_empty() { -1.0 } else { (text.len() - input.len()) as f64 }))?;
+        stack.move_last_to_front();
     }
-    Ok(MultiValue::from_vec(values))
+    Ok(())
 }
 
 /// Why nothing was unpacked.
@@ -225,17 +216,17 @@ impl From<bytes::TryGetError> for Problem {
     }
 }
 
-fn unpack_value(lua: &Lua, input: &mut &[u8], depth: usize) -> Result<Value, Problem> {
+fn unpack_value(stack: &Stack<'_>, input: &mut &[u8], depth: usize) -> Result<(), Problem> {
     if depth > UNPACKED_DEPTH_MAX {
         return Err(Problem::Of(BAD));
     }
-    let number = |number: f64| Ok(Value::Number(number));
+    let number = |number: f64| Ok(stack.push(Item::Number(number))?);
     let form = input.try_get_u8()?;
     match form {
         0..0x80 => number(form.into()),
         0xE0.. => number(form.cast_signed().into()),
-        0xC0 => Ok(Value::Nil),
-        0xC2 | 0xC3 => Ok(Value::Boolean(form == 0xC3)),
+        0xC0 => Ok(stack.push(Item::Nil)?),
+        0xC2 | 0xC3 => Ok(stack.push(Item::Boolean(form == 0xC3))?),
         0xCA => number(input.try_get_f32()?.into()),
         0xCB => number(input.try_get_f64()?),
         0xCC => number(input.try_get_u8()?.into()),
@@ -246,65 +237,62 @@ fn unpack_value(lua: &Lua, input: &mut &[u8], depth: usize) -> Result<Value, Pro
         0xD1 => number(input.try_get_i16()?.into()),
         0xD2 => number(input.try_get_i32()?.into()),
         0xD3 => number(input.try_get_i64()? as f64),
-        0xA0..0xC0 => string(lua, input, usize::from(form & 31)),
+        0xA0..0xC0 => string(stack, input, usize::from(form & 31)),
         0xC4 | 0xD9 => {
             let length = input.try_get_u8()?.into();
-            string(lua, input, length)
+            string(stack, input, length)
         }
         0xC5 | 0xDA => {
             let length = input.try_get_u16()?.into();
-            string(lua, input, length)
+            string(stack, input, length)
         }
         0xC6 | 0xDB => {
             let length = input.try_get_u32()? as usize;
-            string(lua, input, length)
+            string(stack, input, length)
         }
-        0x90..0xA0 => array(lua, input, usize::from(form & 15), depth),
+        0x90..0xA0 => array(stack, input, usize::from(form & 15), depth),
         0xDC => {
             let length = input.try_get_u16()?.into();
-            array(lua, input, length, depth)
+            array(stack, input, length, depth)
         }
         0xDD => {
             let length = input.try_get_u32()? as usize;
-            array(lua, input, length, depth)
+            array(stack, input, length, depth)
         }
-        0x80..0x90 => map(lua, input, usize::from(form & 15), depth),
+        0x80..0x90 => map(stack, input, usize::from(form & 15), depth),
         0xDE => {
             let length = input.try_get_u16()?.into();
-            map(lua, input, length, depth)
+            map(stack, input, length, depth)
         }
         0xDF => {
             let length = input.try_get_u32()? as usize;
-            map(lua, input, length, depth)
+            map(stack, input, length, depth)
         }
         _ => Err(Problem::Of(BAD)),
     }
 }
 
-fn string(lua: &Lua, input: &mut &[u8], length: usize) -> Result<Value, Problem> {
-    let (text, rest) = input.split_at_checked(length).ok_or(Problem::Of(MISSING))?;
-    *input = rest;
-    Ok(Value::String(lua.create_string(text)?))
+fn string(stack: &Stack<'_>, input: &mut &[u8], length: usize) -> Result<(), Problem> {
+    Ok(stack.push(Item::String(input.split_off(..length).ok_or(Problem::Of(MISSING))?))?)
 }
 
-fn array(lua: &Lua, input: &mut &[u8], length: usize, depth: usize) -> Result<Value, Problem> {
-    let table = lua.create_table()?;
-    for at in 1..=length {
-        table.raw_set(at, unpack_value(lua, input, depth + 1)?)?;
+fn array(stack: &Stack<'_>, input: &mut &[u8], length: usize, depth: usize) -> Result<(), Problem> {
+    stack.push_table(0, 0)?;
+    for number in 1..=length {
+        unpack_value(stack, input, depth + 1)?;
+        stack.set_item(number)?;
     }
-    Ok(Value::Table(table))
+    Ok(())
 }
 
-fn map(lua: &Lua, input: &mut &[u8], length: usize, depth: usize) -> Result<Value, Problem> {
-    let table = lua.create_table()?;
+fn map(stack: &Stack<'_>, input: &mut &[u8], length: usize, depth: usize) -> Result<(), Problem> {
+    stack.push_table(0, 0)?;
     for _ in 0..length {
-        let key = unpack_value(lua, input, depth + 1)?;
-        let value = unpack_value(lua, input, depth + 1)?;
-        let is_key = !key.is_nil() && !matches!(key, Value::Number(number) if number.is_nan());
-        if !is_key {
+        unpack_value(stack, input, depth + 1)?;
+        unpack_value(stack, input, depth + 1)?;
+        if !stack.set_field()? {
             return Err(Problem::Of(BAD));
         }
-        table.raw_set(key, value)?;
     }
-    Ok(Value::Table(table))
+    Ok(())
 }

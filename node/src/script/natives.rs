@@ -9,6 +9,7 @@ use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
 
 use super::digest::hex;
 use super::format::general;
+use super::stack::{self, Item, Stack};
 use super::text::Guard;
 use super::vm::{CHUNK_NAME, FUNCTION_CHUNK_NAME};
 use super::watch::Watch;
@@ -17,6 +18,9 @@ use crate::command::connection::REDIS_VERSION;
 
 /// Longest text that a script writes to the log at once, bytes. Redis' `LOG_MAX_LEN`.
 const LOG_BYTES_MAX: usize = 1024;
+/// So many numbers, or strings of so many bytes, are sorted without a look at the clock.
+const SORTED_ITEMS_MAX: usize = 256;
+const SORTED_BYTES_MAX: usize = 100;
 
 /// The table that the prelude is given.
 ///
@@ -55,13 +59,14 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
     let is_name = |_: &Lua, text: LuaString| Ok(library::is_name(&text.as_bytes()));
     host.raw_set("is_name", collector::function(lua, is_name)?)?;
     host.raw_set("bad_name", library::BAD_NAME)?;
-    host.raw_set("call", collector::function(lua, |lua, words: MultiValue| invoke::call(lua, &words))?)?;
-    host.raw_set("pcall", collector::function(lua, |lua, words: MultiValue| invoke::pcall(lua, &words))?)?;
+    host.raw_set("call", stack::function(lua, invoke::call)?)?;
+    host.raw_set("pcall", stack::function(lua, invoke::pcall)?)?;
     let asked = Rc::clone(watch);
-    let acl = move |_: &Lua, words: MultiValue| {
-        host::may_run(asked.rights().as_deref(), &words).map_err(|text| raise::reply(text.to_owned()))
+    let acl = move |stack: &Stack<'_>| {
+        let may_run = host::may_run(asked.rights().as_deref(), stack);
+        stack.push(Item::Boolean(may_run.map_err(|text| raise::reply(text.to_owned()))?))
     };
-    host.raw_set("acl_check_cmd", collector::function(lua, acl)?)?;
+    host.raw_set("acl_check_cmd", stack::function(lua, acl)?)?;
     host.raw_set("set_repl", collector::function(lua, |_, words: MultiValue| set_repl(&words))?)?;
     host.raw_set("version", REDIS_VERSION)?;
     let numbers = REDIS_VERSION.split('.').filter_map(|part| part.parse::<i64>().ok());
@@ -102,10 +107,10 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
     host.raw_set("raised", collector::function(lua, raised)?)?;
     host.raw_set("line", collector::function(lua, |lua, ()| Ok(line(lua)))?)?;
     let drawn = Rc::clone(watch);
-    let draw = move |lua: &Lua, bounds: MultiValue| {
-        random(&drawn, &bounds).map_err(|problem| raise::at(lua, problem))
+    let draw = move |stack: &Stack<'_>| {
+        stack.push(Item::Number(random(&drawn, stack).map_err(|problem| raise::at(stack.lua, problem))?))
     };
-    host.raw_set("random", collector::function(lua, draw)?)?;
+    host.raw_set("random", stack::function(lua, draw)?)?;
     let seeded = Rc::clone(watch);
     host.raw_set(
         "randomseed",
@@ -114,11 +119,33 @@ pub fn natives(lua: &Lua, watch: &Rc<Watch>) -> mlua::Result<Table> {
             Ok(())
         })?,
     )?;
+    host.raw_set("appending", collector::function(lua, stack::appending)?)?;
+    host.raw_set(
+        "sorts_quickly",
+        stack::function(lua, |stack| stack.push(Item::Boolean(sorts_quickly(stack)?)))?,
+    )?;
     host.raw_set("cjson", json::functions(lua, watch)?)?;
     host.raw_set("cmsgpack", msgpack::functions(lua, watch)?)?;
     host.raw_set("struct", pack::functions(lua)?)?;
     host.raw_set("bit", bits::functions(lua)?)?;
     Ok(host)
+}
+
+/// Does Lua's own function sort the argument in some milliseconds at worst, and without an error?
+fn sorts_quickly(stack: &Stack<'_>) -> mlua::Result<bool> {
+    let Some(Item::Table(list)) = stack.get(0) else { return Ok(false) };
+    let (length, mut numbers, mut strings) = (list.length(), 0, 0);
+    if length > SORTED_ITEMS_MAX {
+        return Ok(false);
+    }
+    for number in 1..=length {
+        list.item(number, |item| {
+            numbers += usize::from(matches!(item, Item::Number(number) if !number.is_nan()));
+            strings += usize::from(matches!(item, Item::String(text) if text.len() <= SORTED_BYTES_MAX));
+            mlua::Result::Ok(())
+        })?;
+    }
+    Ok(numbers.max(strings) == length)
 }
 
 /// `redis.set_repl(flags)`: all effects are replicated, whatever a script asks for.
@@ -183,17 +210,12 @@ fn line(lua: &Lua) -> Option<usize> {
 }
 
 /// `math.random`.
-fn random(watch: &Watch, bounds: &MultiValue) -> Result<f64, &'static str> {
-    let number = |at: usize| match bounds.get(at) {
-        Some(Value::Integer(number)) => Some(*number as f64),
-        Some(Value::Number(number)) => Some(*number),
-        _ => None,
-    };
+fn random(watch: &Watch, bounds: &Stack<'_>) -> Result<f64, &'static str> {
     let drawn = watch.random();
-    let (low, high) = match bounds.len() {
+    let (low, high) = match bounds.count() {
         0 => return Ok(drawn),
-        1 => (Some(1.0), number(0)),
-        2 => (number(0), number(1)),
+        1 => (Some(1.0), bounds.number(0)),
+        2 => (bounds.number(0), bounds.number(1)),
         _ => return Err("wrong number of arguments"),
     };
     match (low, high) {

@@ -4,7 +4,7 @@
 
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
-use super::convert::bytes_of;
+use super::convert::NUMBER_BYTES;
 use super::invoke::room_for;
 use super::{collector, raise};
 
@@ -116,7 +116,8 @@ pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let packer = |lua: &Lua, values: MultiValue| {
         // It is made here, and copied into the interpreter.
-        room_for(lua, 0, 2 * bytes_of(&values))?;
+        let bytes = |value: &Value| value.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len());
+        room_for(lua, 0, 2 * values.iter().map(bytes).sum::<usize>())?;
         lua.create_string(pack(&values).map_err(|problem| raise::at(lua, problem))?)
     };
     table.raw_set("pack", collector::function(lua, packer)?)?;

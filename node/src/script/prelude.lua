@@ -235,19 +235,6 @@ local function order_of(t, count)
   return compare
 end
 
--- Are such items sorted by Lua's own function in some milliseconds at worst, and without an error?
-local QUICK_ITEMS_MAX, QUICK_BYTES_MAX = 256, 100
-
-local function are_quick(t)
-  if #t > QUICK_ITEMS_MAX then return false end
-  local are_strings = type(t[1]) == "string"
-  for i = 1, #t do
-    local item = t[i]
-    if item ~= item or are_strings and #item > QUICK_BYTES_MAX then return false end
-  end
-  return true
-end
-
 -- A table as it is without its metatable.
 local function raw(t)
   if getmetatable(t) == nil then return t end
@@ -310,7 +297,7 @@ local function kind_of(...)
 end
 
 local function expected(wanted, number, name, ...)
-  error("bad argument #" .. number .. " to '" .. name .. "' (" .. wanted .. " expected, got " .. kind_of(...) .. ")", 3)
+  return "bad argument #" .. number .. " to '" .. name .. "' (" .. wanted .. " expected, got " .. kind_of(...) .. ")"
 end
 
 local tables = {}
@@ -318,12 +305,11 @@ for name, value in pairs(G.table) do tables[name] = value end
 
 function tables.sort(...)
   local t, before = ...
-  if type(t) ~= "table" then expected("table", 1, "sort", ...) end
-  if before ~= nil and type(before) ~= "function" then expected("function", 2, "sort", before) end
+  if type(t) ~= "table" then error(expected("table", 1, "sort", ...), 2) end
+  if before ~= nil and type(before) ~= "function" then error(expected("function", 2, "sort", before), 2) end
+  if before == nil and host.sorts_quickly(t) then return sort(t) end
   local items = raw(t)
-  before = before or order_of(items, #t)
-  if before == compare and are_quick(t) then return sort(t) end
-  if sort_part(items, 1, #t, before) then error(INVALID_ORDER, 2) end
+  if sort_part(items, 1, #t, before or order_of(items, #t)) then error(INVALID_ORDER, 2) end
 end
 
 -- C counts results and moves in an int, which overflows, and takes as many steps as it is told.
@@ -332,28 +318,29 @@ local unpack, insert = G.unpack, G.table.insert
 
 function base.unpack(...)
   local list, first, last = ...
-  if type(list) ~= "table" then expected("table", 1, "unpack", ...) end
+  if type(list) ~= "table" then error(expected("table", 1, "unpack", ...), 2) end
   if first == nil and last == nil and #list <= RESULTS_MAX then return unpack(list) end
   local from, to = first == nil and 1 or tonumber(first), last == nil and #list or tonumber(last)
-  if not from then expected("number", 2, "unpack", first) end
-  if not to then expected("number", 3, "unpack", last) end
+  if not from then error(expected("number", 2, "unpack", first), 2) end
+  if not to then error(expected("number", 3, "unpack", last), 2) end
   local fits = from > -INT_MAX and from < INT_MAX and to > -INT_MAX and to < INT_MAX
   if not (fits and to - from < RESULTS_MAX) then error("too many results to unpack", 2) end
   return unpack(list, from, to)
 end
 
-function tables.insert(...)
+-- The host appends to plain tables itself, and calls this for all else: so the script stands one level further up.
+tables.insert = host.appending(function(...)
   local list, place, item = ...
-  if type(list) ~= "table" then expected("table", 1, "insert", ...) end
+  if type(list) ~= "table" then error(expected("table", 1, "insert", ...), 3) end
   if protected[list] then error(READONLY, 0) end
   local count = select("#", ...)
   if count == 2 then return insert(list, place) end
-  if count ~= 3 then error("wrong number of arguments to 'insert'", 2) end
+  if count ~= 3 then error("wrong number of arguments to 'insert'", 3) end
   local at = tonumber(place)
-  if not at then expected("number", 2, "insert", place) end
-  if not (at > -BEFORE_MAX and at < INT_MAX) then error("bad argument #2 to 'insert' (position out of bounds)", 2) end
+  if not at then error(expected("number", 2, "insert", place), 3) end
+  if not (at > -BEFORE_MAX and at < INT_MAX) then error("bad argument #2 to 'insert' (position out of bounds)", 3) end
   return insert(list, at, item)
-end
+end)
 
 base.redis = protect(redis)
 base.math = protect(math)

@@ -4,57 +4,56 @@
 //! Not here: matching (`pattern`), the other functions of `string`, which are Lua's own: each takes a time that grows
 //! with its arguments.
 
-use std::cell::{Cell, RefCell};
+use std::borrow::Cow;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
-use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
-use smallvec::{SmallVec, smallvec};
+use mlua::{Function, Lua, Table, Value};
 
 use super::ceiling::{self, MEMORY_MAX};
-use super::convert::cut;
 use super::format::general;
 use super::invoke::{room_for, room_for_text};
 use super::pattern::{Capture, Length, Matcher, Problem};
+use super::stack::{self, Item, Stack};
 use super::watch::Watch;
-use super::{collector, raise};
+use super::{arguments, raise};
 
 /// Characters that make a text a pattern.
 const SPECIAL: &[u8] = b"^$*+?.([%-";
 
 /// What the prelude gives the host to call functions of a script by: what they raise comes through as it is.
 #[derive(Default)]
-pub struct Guard {
-    /// Calls a function: whether it came to its end, and its values.
-    call: RefCell<Option<Function>>,
-    /// Indexes a table.
-    index: RefCell<Option<Function>>,
-}
+pub struct Guard(OnceCell<(Value, Value)>);
 
 impl Guard {
-    /// Takes them.
+    /// Takes one that calls a function as `pcall` does, and one that indexes a table.
     pub fn set(&self, call: Function, index: Function) {
-        self.call.replace(Some(call));
-        self.index.replace(Some(index));
+        self.0.get_or_init(|| (Value::Function(call), Value::Function(index)));
     }
 
-    fn call(&self, function: &Value, values: MultiValue) -> mlua::Result<Value> {
-        let guard = self.call.borrow().clone().ok_or_else(raise::thrown)?;
-        let mut words = values;
-        words.push_front(function.clone());
-        let mut outcome = guard.call::<MultiValue>(words)?;
-        match outcome.pop_front() {
-            Some(Value::Boolean(true)) => Ok(outcome.pop_front().unwrap_or(Value::Nil)),
-            _ => Err(raise::thrown()),
-        }
+    /// Pushes the first result of a function: `push` pushes that, and so many arguments as it says.
+    fn call(&self, stack: &Stack<'_>, push: impl FnOnce() -> mlua::Result<usize>) -> mlua::Result<()> {
+        stack.push_held(&self.0.get().ok_or_else(raise::thrown)?.0)?;
+        if stack.call(1 + push()?)? { Ok(()) } else { Err(raise::thrown()) }
     }
 
-    fn index(&self, table: &Table, key: Value) -> mlua::Result<Value> {
-        if table.metatable().is_none() {
-            return table.raw_get(key);
+    /// Shows the value of a key.
+    fn index(
+        &self,
+        stack: &Stack<'_>,
+        table: stack::Table<'_>,
+        key: Item<'_>,
+        read: impl FnOnce(Item<'_>) -> mlua::Result<()>,
+    ) -> mlua::Result<()> {
+        if !table.has_metatable()? {
+            return table.field(key, read);
         }
-        let index = self.index.borrow().clone().ok_or_else(raise::thrown)?;
-        let words = MultiValue::from_vec(vec![Value::Table(table.clone()), key]);
-        self.call(&Value::Function(index), words)
+        self.call(stack, || {
+            stack.push_held(&self.0.get().ok_or_else(raise::thrown)?.1)?;
+            stack.push(Item::Table(table))?;
+            stack.push(key).map(|()| 2)
+        })?;
+        stack.pop(read)
     }
 }
 
@@ -63,61 +62,14 @@ pub fn functions(lua: &Lua, watch: &Rc<Watch>, guard: &Rc<Guard>) -> mlua::Resul
     let table = lua.create_table()?;
     for (name, is_find) in [("find", true), ("match", false)] {
         let watch = Rc::clone(watch);
-        let search = move |lua: &Lua, words: MultiValue| search(lua, &watch, &words, is_find);
-        table.raw_set(name, collector::function(lua, search)?)?;
+        table.raw_set(name, stack::function(lua, move |stack| search(stack, &watch, is_find))?)?;
     }
     let watched = Rc::clone(watch);
-    let gmatch = move |lua: &Lua, words: MultiValue| gmatch(lua, &watched, &words);
-    table.raw_set("gmatch", collector::function(lua, gmatch)?)?;
+    table.raw_set("gmatch", stack::function(lua, move |stack| gmatch(stack, &watched))?)?;
     let (watched, guard) = (Rc::clone(watch), Rc::clone(guard));
-    let gsub = move |lua: &Lua, words: MultiValue| gsub(lua, &watched, &guard, &words);
-    table.raw_set("gsub", collector::function(lua, gsub)?)?;
-    table.raw_set("rep", collector::function(lua, |lua, words: MultiValue| rep(lua, &words))?)?;
+    table.raw_set("gsub", stack::function(lua, move |stack| gsub(stack, &watched, &guard))?)?;
+    table.raw_set("rep", stack::function(lua, rep)?)?;
     Ok(table)
-}
-
-/// The name of a value's type, as errors tell it.
-fn type_name(value: Option<&Value>) -> &'static str {
-    match value {
-        None => "no value",
-        Some(Value::Integer(_) | Value::Number(_)) => "number",
-        Some(Value::LightUserData(_) | Value::UserData(_) | Value::Error(_)) => "userdata",
-        Some(other) => other.type_name(),
-    }
-}
-
-/// An argument that is a string, or a number, which is as good.
-fn text_of(lua: &Lua, words: &MultiValue, number: usize) -> mlua::Result<LuaString> {
-    match words.get(number - 1) {
-        Some(Value::String(text)) => Ok(text.clone()),
-        Some(Value::Integer(value)) => lua.create_string(general(*value as f64, 14)),
-        Some(Value::Number(value)) => lua.create_string(general(*value, 14)),
-        other => {
-            let text = format!("string expected, got {}", type_name(other));
-            Err(raise::bad_argument(lua, number, &text))
-        }
-    }
-}
-
-/// An argument that is a number, or a string that spells one; cut off as C cuts it.
-fn number_of(lua: &Lua, words: &MultiValue, number: usize) -> mlua::Result<i64> {
-    let found = match words.get(number - 1) {
-        Some(Value::Integer(value)) => return Ok(*value),
-        Some(Value::Number(value)) => Some(*value),
-        Some(value @ Value::String(_)) => lua.coerce_number(value.clone())?,
-        _ => None,
-    };
-    found.map(cut).ok_or_else(|| {
-        let text = format!("number expected, got {}", type_name(words.get(number - 1)));
-        raise::bad_argument(lua, number, &text)
-    })
-}
-
-fn number_or(lua: &Lua, words: &MultiValue, number: usize, default: i64) -> mlua::Result<i64> {
-    match words.get(number - 1) {
-        None | Some(Value::Nil) => Ok(default),
-        Some(_) => number_of(lua, words, number),
-    }
 }
 
 /// Bytes of a result between two looks at the clock.
@@ -148,23 +100,30 @@ fn error_of(lua: &Lua, problem: Problem, stop: &Cell<Option<mlua::Error>>) -> ml
 }
 
 /// A capture as a value.
-fn value_of(lua: &Lua, text: &[u8], capture: Capture) -> mlua::Result<Value> {
+fn item_of(text: &[u8], capture: Capture) -> Item<'_> {
     match capture.length {
-        Length::Bytes(length) => {
-            ceiling::string(lua, &text[capture.start..capture.start + length]).map(Value::String)
-        }
-        Length::Position | Length::Open => Ok(Value::Number((capture.start + 1) as f64)),
+        Length::Bytes(length) => Item::String(&text[capture.start..capture.start + length]),
+        Length::Position | Length::Open => Item::Number((capture.start + 1) as f64),
     }
 }
 
-/// The captures of the last match; of one without any the whole, if `or_whole`.
-fn captures<G: FnMut() -> bool>(
+/// Pushes the captures of the last match, and tells how many they are; of one without any the whole, if `or_whole`.
+fn push_captures<G: FnMut() -> bool>(
+    stack: &Stack<'_>,
+    text: &[u8],
     matcher: &Matcher<'_, G>,
     (start, end): (usize, usize),
     or_whole: bool,
-) -> Result<SmallVec<[Capture; 4]>, Problem> {
-    let count = if matcher.count() == 0 && or_whole { 1 } else { matcher.count() };
-    (0..count).map(|number| matcher.capture(number, start, end)).collect()
+) -> mlua::Result<usize> {
+    let count = matcher.count().max(or_whole.into());
+    for number in 0..count {
+        let capture = matcher.capture(number, start, end);
+        stack.push(item_of(
+            text,
+            capture.map_err(|problem| error_of(stack.lua, problem, &Cell::new(None)))?,
+        ))?;
+    }
+    Ok(count)
 }
 
 /// A pattern without the `^` in front of it, and whether it had one.
@@ -176,72 +135,62 @@ fn anchored(pattern: &[u8]) -> (&[u8], bool) {
 }
 
 /// `string.find(text, pattern, from, plain)`, `string.match(text, pattern, from)`
-fn search(lua: &Lua, watch: &Watch, words: &MultiValue, is_find: bool) -> mlua::Result<MultiValue> {
-    let (text, pattern) = (text_of(lua, words, 1)?, text_of(lua, words, 2)?);
-    let from = number_or(lua, words, 3, 1)?;
-    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+fn search(stack: &Stack<'_>, watch: &Watch, is_find: bool) -> mlua::Result<()> {
+    let (text, pattern) = (arguments::text(stack, 1)?, arguments::text(stack, 2)?);
+    let from = arguments::integer_or(stack, 3, 1)?;
     let from = if from < 0 { from.saturating_add(text.len() as i64 + 1) } else { from };
-    let from = usize::try_from(from - 1).unwrap_or(0).min(text.len());
+    let from = usize::try_from(from.saturating_sub(1)).unwrap_or(0).min(text.len());
     let is_plain = || {
-        let asks = words.get(3).is_some_and(|plain| !matches!(plain, Value::Nil | Value::Boolean(false)));
-        let visible = pattern.split(|&byte| byte == 0).next().unwrap_or_default();
-        asks || !visible.iter().any(|byte| SPECIAL.contains(byte))
+        let asks = stack.get(3).is_some_and(|plain| !matches!(plain, Item::Nil | Item::Boolean(false)));
+        asks || !pattern.iter().take_while(|&&byte| byte != 0).any(|byte| SPECIAL.contains(byte))
     };
-    let place = |start: usize, end: usize| [Value::Integer(start as i64 + 1), Value::Integer(end as i64)];
+    let push_place = |start: usize, end: usize| {
+        stack.push(Item::Number((start + 1) as f64))?;
+        stack.push(Item::Number(end as f64))
+    };
     if is_find && is_plain() {
-        let found = memchr::memmem::find(&text[from..], &pattern);
-        return Ok(MultiValue::from_vec(match found {
-            Some(at) => place(from + at, from + at + pattern.len()).to_vec(),
-            None => vec![Value::Nil],
-        }));
+        return match memchr::memmem::find(&text[from..], &pattern) {
+            Some(at) => push_place(from + at, from + at + pattern.len()),
+            None => stack.push(Item::Nil),
+        };
     }
     let stop = Cell::new(None);
     let (rest, is_anchored) = anchored(&pattern);
-    let mut matcher = matcher(lua, watch, &text, rest, &stop);
-    let found = matcher.find(from, is_anchored).map_err(|problem| error_of(lua, problem, &stop))?;
-    let Some((start, end)) = found else { return Ok(MultiValue::from_vec(vec![Value::Nil])) };
-    let parts =
-        captures(&matcher, (start, end), !is_find).map_err(|problem| error_of(lua, problem, &stop))?;
-    let mut values = if is_find { place(start, end).to_vec() } else { Vec::new() };
-    for part in parts {
-        values.push(value_of(lua, &text, part)?);
+    let mut matcher = matcher(stack.lua, watch, &text, rest, &stop);
+    let found = matcher.find(from, is_anchored).map_err(|problem| error_of(stack.lua, problem, &stop))?;
+    let Some((start, end)) = found else { return stack.push(Item::Nil) };
+    if is_find {
+        push_place(start, end)?;
     }
-    Ok(MultiValue::from_vec(values))
+    push_captures(stack, &text, &matcher, (start, end), !is_find).map(drop)
 }
 
 /// `string.gmatch(text, pattern)`
-fn gmatch(lua: &Lua, watch: &Rc<Watch>, words: &MultiValue) -> mlua::Result<Function> {
-    let (text, pattern) = (text_of(lua, words, 1)?, text_of(lua, words, 2)?);
-    let (watch, next) = (Rc::clone(watch), Cell::new(0));
-    collector::function(lua, move |lua, _: MultiValue| {
-        let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-        let stop = Cell::new(None);
-        let mut matcher = matcher(lua, &watch, &text, &pattern, &stop);
-        let found = matcher.find(next.get(), false).map_err(|problem| error_of(lua, problem, &stop))?;
-        let Some((start, end)) = found else { return Ok(MultiValue::new()) };
+fn gmatch(stack: &Stack<'_>, watch: &Rc<Watch>) -> mlua::Result<()> {
+    let held = |number| ceiling::string(stack.lua, &arguments::text(stack, number)?);
+    let (text, pattern, watch, next) = (held(1)?, held(2)?, Rc::clone(watch), Cell::new(0));
+    let finder = stack::function(stack.lua, move |stack| {
+        let (text, pattern, stop) = (text.as_bytes(), pattern.as_bytes(), Cell::new(None));
+        let mut matcher = matcher(stack.lua, &watch, &text, &pattern, &stop);
+        let found = matcher.find(next.get(), false).map_err(|problem| error_of(stack.lua, problem, &stop))?;
+        let Some((start, end)) = found else { return Ok(()) };
         next.set(end + usize::from(end == start));
-        let parts =
-            captures(&matcher, (start, end), true).map_err(|problem| error_of(lua, problem, &stop))?;
-        let values: mlua::Result<Vec<_>> = parts.into_iter().map(|part| value_of(lua, &text, part)).collect();
-        values.map(MultiValue::from_vec)
-    })
+        push_captures(stack, &text, &matcher, (start, end), true).map(drop)
+    })?;
+    stack.push_held(&Value::Function(finder))
 }
 
 /// `string.gsub(text, pattern, replacement, most)`
-fn gsub(lua: &Lua, watch: &Watch, guard: &Guard, words: &MultiValue) -> mlua::Result<(LuaString, i64)> {
-    let (text, pattern) = (text_of(lua, words, 1)?, text_of(lua, words, 2)?);
-    let most = number_or(lua, words, 4, text.as_bytes().len() as i64 + 1)?;
+fn gsub(stack: &Stack<'_>, watch: &Watch, guard: &Guard) -> mlua::Result<()> {
+    let (lua, text, pattern) = (stack.lua, arguments::text(stack, 1)?, arguments::text(stack, 2)?);
     // As C cuts it.
-    let most = i64::from(most as i32);
-    let replacement = match words.get(2) {
-        Some(Value::String(_) | Value::Integer(_) | Value::Number(_)) => {
-            Replacement::Text(text_of(lua, words, 3)?)
-        }
-        Some(Value::Table(table)) => Replacement::Table(table),
-        Some(function @ Value::Function(_)) => Replacement::Function(function),
+    let most = arguments::integer_or(stack, 4, text.len() as i64 + 1)? as i32;
+    let replacement = match stack.get(2) {
+        Some(Item::String(_) | Item::Number(_)) => Replacement::Text(arguments::text(stack, 3)?),
+        Some(Item::Table(table)) => Replacement::Table(table),
+        Some(function @ Item::Function(_)) => Replacement::Function(function),
         _ => return Err(raise::bad_argument(lua, 3, "string/function/table expected")),
     };
-    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     let (rest, is_anchored) = anchored(&pattern);
     let stop = Cell::new(None);
     let mut matcher = matcher(lua, watch, &text, rest, &stop);
@@ -256,35 +205,22 @@ fn gsub(lua: &Lua, watch: &Watch, guard: &Guard, words: &MultiValue) -> mlua::Re
         let end = matcher.match_at(at).map_err(|problem| error_of(lua, problem, &stop))?;
         if let Some(end) = end {
             count += 1;
-            let parts = match &replacement {
-                Replacement::Text(_) => None,
-                Replacement::Function(_) => Some(captures(&matcher, (at, end), true)),
-                Replacement::Table(_) => Some(matcher.capture(0, at, end).map(|part| smallvec![part])),
-            };
-            let parts = parts.transpose().map_err(|problem| error_of(lua, problem, &stop))?;
-            let value = |part| value_of(lua, &text, part);
-            let new = match (&replacement, parts) {
-                (Replacement::Text(news), _) => {
-                    let added = expand(&news.as_bytes(), &text, &matcher, (at, end), &mut out);
-                    added.map_err(|problem| error_of(lua, problem, &stop))?;
-                    None
+            let refuse = |problem| error_of(lua, problem, &stop);
+            let put = |new: Item<'_>| put_replacement(lua, new, &text[at..end], &mut out);
+            match &replacement {
+                Replacement::Text(new) => {
+                    expand(new, &text, &matcher, (at, end), &mut out).map_err(refuse)?
                 }
-                (Replacement::Function(function), Some(parts)) => {
-                    let values: mlua::Result<Vec<_>> = parts.into_iter().map(value).collect();
-                    Some(guard.call(function, MultiValue::from_vec(values?))?)
+                Replacement::Table(table) => {
+                    let key = item_of(&text, matcher.capture(0, at, end).map_err(refuse)?);
+                    guard.index(stack, *table, key, put)?;
                 }
-                (Replacement::Table(table), Some(parts)) => Some(guard.index(table, value(parts[0])?)?),
-                (Replacement::Function(_) | Replacement::Table(_), None) => None,
-            };
-            match new {
-                None => {}
-                Some(Value::Nil | Value::Boolean(false)) => out.extend_from_slice(&text[at..end]),
-                Some(Value::String(new)) => out.extend_from_slice(&new.as_bytes()),
-                Some(Value::Integer(new)) => out.extend_from_slice(general(new as f64, 14).as_bytes()),
-                Some(Value::Number(new)) => out.extend_from_slice(general(new, 14).as_bytes()),
-                Some(other) => {
-                    let name = type_name(Some(&other));
-                    return Err(raise::at(lua, format!("invalid replacement value (a {name})")));
+                Replacement::Function(function) => {
+                    guard.call(stack, || {
+                        stack.push(*function)?;
+                        push_captures(stack, &text, &matcher, (at, end), true)
+                    })?;
+                    stack.pop(put)?;
                 }
             }
         }
@@ -305,13 +241,25 @@ fn gsub(lua: &Lua, watch: &Watch, guard: &Guard, words: &MultiValue) -> mlua::Re
         }
     }
     out.extend_from_slice(&text[at..]);
-    Ok((ceiling::string(lua, &out)?, count))
+    stack.push(Item::String(&out))?;
+    stack.push(Item::Number(count.into()))
 }
 
-enum Replacement<'v> {
-    Text(LuaString),
-    Table(&'v Table),
-    Function(&'v Value),
+enum Replacement<'s> {
+    Text(Cow<'s, [u8]>),
+    Table(stack::Table<'s>),
+    Function(Item<'s>),
+}
+
+/// Appends what a table or a function gave for what was `matched`.
+fn put_replacement(lua: &Lua, new: Item<'_>, matched: &[u8], out: &mut Vec<u8>) -> mlua::Result<()> {
+    match new {
+        Item::Nil | Item::Boolean(false) => out.extend_from_slice(matched),
+        Item::String(new) => out.extend_from_slice(new),
+        Item::Number(new) => out.extend_from_slice(general(new, 14).as_bytes()),
+        other => return Err(raise::at(lua, format!("invalid replacement value (a {})", other.type_name()))),
+    }
+    Ok(())
 }
 
 /// Appends a replacement with its `%1` and kin.
@@ -355,17 +303,16 @@ fn expand<G: FnMut() -> bool>(
 }
 
 /// `string.rep(text, count)`
-fn rep(lua: &Lua, words: &MultiValue) -> mlua::Result<LuaString> {
-    let text = text_of(lua, words, 1)?;
-    let text = text.as_bytes();
+fn rep(stack: &Stack<'_>) -> mlua::Result<()> {
+    let text = arguments::text(stack, 1)?;
     // As C cuts it.
-    let count = usize::try_from(number_of(lua, words, 2)? as i32).unwrap_or(0);
+    let count = usize::try_from(arguments::integer(stack, 2)? as i32).unwrap_or(0);
     if text.len().saturating_mul(count) > MEMORY_MAX {
         return Err(raise::no_memory());
     }
     // It is made here, and copied into the interpreter.
-    room_for(lua, 0, 2 * text.len() * count)?;
-    ceiling::string(lua, &text.repeat(count))
+    room_for(stack.lua, 0, 2 * text.len() * count)?;
+    stack.push(Item::String(&text.repeat(count)))
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ use super::library::{self, Function as FunctionOf, Library};
 use super::natives::natives;
 use super::reputation::Name;
 use super::runs::Kind;
+use super::stack::{self, Item, Stack};
 use super::watch::{Running, Watch};
 use super::{convert, invoke, raise};
 use crate::command::Call;
@@ -94,8 +95,8 @@ thread_local! {
 struct Vm {
     lua: Lua,
     /// Runs a function: whether it came to its end, and what it gave.
-    run: Function,
-    compiled: HashMap<Digest, Function, RandomState>,
+    run: Value,
+    compiled: HashMap<Digest, Value, RandomState>,
     compiled_bytes: usize,
     /// The least that it has held after a script since its garbage was last collected, bytes.
     live_bytes: usize,
@@ -110,7 +111,7 @@ struct Room {
     /// Runs the code of a library: whether it came to its end, and what it has registered.
     load: Function,
     /// Calls a function: whether it came to its end, and what it gave.
-    call: Function,
+    call: Value,
     /// The functions of libraries by name, in a table each, by the digests of their code and when they were loaded.
     compiled: HashMap<(Digest, u64), Table, RandomState>,
 }
@@ -120,6 +121,14 @@ struct Registered {
     functions: Vec<FunctionOf>,
     /// By name. One value of Lua that is held from outside, whatever the number: there can be some thousand of those.
     callbacks: Table,
+}
+
+/// Why a script has no value.
+enum Stop {
+    /// It has raised this, and nobody has caught it.
+    Problem(Value),
+    /// The interpreter has failed around it.
+    Failure(mlua::Error),
 }
 
 /// Runs a script; its value, or what stopped it, is the call's reply.
@@ -136,9 +145,8 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         let _running = scripts.runs.begin(Kind::Script, worker(), None);
         let reads_only = header.reads_only || script.reads_only;
         let terms = Terms { slot: script.slot, reads_only, allows_full: header.allows_full };
-        let commands = Commands::new(call, &vm.lua, &vm.watch, terms)?;
-        let outcome = vm.run(commands, &vm.run, &function, [&script.keys, &script.arguments]);
-        let replied = vm.reply(outcome, call, || hex(&script.digest), CHUNK_NAME);
+        let replied = vm.run(call, terms, [&vm.run, &function], [&script.keys, &script.arguments])?;
+        let replied = replied.map_err(|stop| stop.text(&hex(&script.digest), CHUNK_NAME));
         scripts.reputation.note(Name::of_script(&script.digest), vm.watch.work(), call.effects.are_lengthy);
         vm.tidy(scripts);
         replied
@@ -150,7 +158,6 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
 
 /// Calls a function; its value, or what stopped it, is the call's reply.
 pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
-    let name = || String::from_utf8_lossy(&which.function.name).into_owned();
     let outcome = with_vm(|vm| {
         let function = vm.function_of(which.kept, &which.function.name, call.scripts)?;
         let scripts = call.scripts;
@@ -161,10 +168,11 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
             Some((&which.function.name, which.command, which.words)),
         );
         let (reads_only, allows_full) = (which.function.reads_only(), which.function.allows_full());
-        let commands =
-            Commands::new(call, &vm.lua, &vm.watch, Terms { slot: which.slot, reads_only, allows_full })?;
-        let outcome = vm.run(commands, &vm.functions.call, &function, [&which.keys, &which.arguments]);
-        let replied = vm.reply(outcome, call, name, FUNCTION_CHUNK_NAME);
+        let terms = Terms { slot: which.slot, reads_only, allows_full };
+        let replied =
+            vm.run(call, terms, [&vm.functions.call, &function], [&which.keys, &which.arguments])?;
+        let replied = replied
+            .map_err(|stop| stop.text(&String::from_utf8_lossy(&which.function.name), FUNCTION_CHUNK_NAME));
         scripts.reputation.note(
             Name::of_function(&which.function.name),
             vm.watch.work(),
@@ -238,11 +246,11 @@ impl Vm {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::OS;
         let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(false))?;
         let watch = Rc::new(Watch::default());
-        let (run, room) =
-            lua.load(PRELUDE)
-                .set_name("@prelude")
-                .set_mode(ChunkMode::Text)
-                .call::<(Function, Table)>(natives(&lua, &watch)?)?;
+        let (run, room) = lua
+            .load(PRELUDE)
+            .set_name("@prelude")
+            .set_mode(ChunkMode::Text)
+            .call::<(Value, Table)>(natives(&lua, &watch)?)?;
         ceiling::set(&lua, MEMORY_MAX)?;
         let functions = Room {
             globals: room.raw_get("room")?,
@@ -272,12 +280,12 @@ impl Vm {
         }
     }
 
-    fn compile(&mut self, digest: Digest, body: &[u8]) -> Result<Function, String> {
+    fn compile(&mut self, digest: Digest, body: &[u8]) -> Result<Value, String> {
         if let Some(function) = self.compiled.get(&digest) {
             return Ok(function.clone());
         }
         let chunk = self.lua.load(body).set_name(CHUNK_NAME).set_mode(ChunkMode::Text);
-        let function = chunk.into_function().map_err(|error| match error {
+        let function = chunk.into_function().map(Value::Function).map_err(|error| match error {
             mlua::Error::SyntaxError { message, .. } => {
                 format!("ERR Error compiling script (new function): {message}")
             }
@@ -313,7 +321,7 @@ impl Vm {
     }
 
     /// A function, whose library is run first if it was not yet in this interpreter. Those that were replaced or deleted go then.
-    fn function_of(&mut self, kept: &Kept, name: &[u8], scripts: &Scripts) -> Result<Function, String> {
+    fn function_of(&mut self, kept: &Kept, name: &[u8], scripts: &Scripts) -> Result<Value, String> {
         let version = |kept: &Kept| (kept.digest, kept.library.loaded);
         let which = version(kept);
         if !self.functions.compiled.contains_key(&which) {
@@ -329,7 +337,7 @@ impl Vm {
         let callbacks = self.functions.compiled.get(&which);
         let name = ceiling::string(&self.lua, name).map_err(|error| format!("ERR {error}"))?;
         let found = callbacks.and_then(|callbacks| callbacks.raw_get::<Function>(name).ok());
-        found.ok_or_else(|| "ERR Function not found".to_owned())
+        found.map(Value::Function).ok_or_else(|| "ERR Function not found".to_owned())
     }
 
     /// Takes over what a library has registered.
@@ -349,64 +357,85 @@ impl Vm {
         Ok(Registered { functions, callbacks })
     }
 
-    /// Runs a script or function, by the prelude's function for it: with its keys and arguments, and with commands.
+    /// Runs a script or function, by the prelude's function for it, with its keys and arguments; its value is the reply.
+    ///
+    /// # Errors
+    /// With the text of the error reply when it may not begin.
     fn run(
         &self,
-        mut commands: Commands<'_, '_>,
-        by: &Function,
-        which: &Function,
-        [keys, arguments]: [&Args<'_>; 2],
-    ) -> mlua::Result<(bool, Value)> {
-        let size = keys.bytes() + arguments.bytes() + VALUE_BYTES * (keys.len() + arguments.len());
-        let tables = commands
-            .set_bound(&self.lua)
-            .and_then(|()| make(&self.lua, size, || Ok((self.table(keys)?, self.table(arguments)?))));
-        let outcome = tables.and_then(|(keys, arguments)| {
-            invoke::with_host(&mut commands, || self.watch.over(|| by.call((which, keys, arguments))))
-        });
-        ceiling::set(&self.lua, MEMORY_MAX)?;
-        let has_run_out = match &outcome {
-            Ok((false, Value::String(problem))) => *problem == raise::NO_MEMORY,
-            Ok(_) => false,
-            Err(error) => raise::read(error).1 == raise::Kind::Memory,
-        };
-        if has_run_out {
-            commands.ran_out(&self.lua);
-        }
-        outcome
-    }
-
-    /// Writes the value as the reply; else the text for what stopped the script, with its name and the place in it.
-    fn reply(
-        &self,
-        outcome: mlua::Result<(bool, Value)>,
         call: &mut Call<'_>,
-        name: impl FnOnce() -> String,
-        chunk: &str,
-    ) -> Result<(), String> {
-        match outcome {
-            Ok((true, value)) if !self.watch.is_stopped() => {
-                let mut goes_on = || self.watch.look(&self.lua).is_ok();
-                // If it is stopped meanwhile, its caller tells why.
-                let (is_resp3, longest) = (self.watch.is_resp3(), call.allowance.longest());
-                let write = || {
-                    convert::reply(&value, is_resp3, longest, &mut goes_on, &mut call.reply);
-                    Ok(())
-                };
-                // It makes nothing but the names of the fields that it looks for.
-                make(&self.lua, 0, write).map_err(|error| format!("ERR {}", raise::read(&error).0))
+        terms: Terms,
+        functions: [&Value; 2],
+        words: [&Args<'_>; 2],
+    ) -> Result<Result<(), Stop>, String> {
+        stack::open(&self.lua, |stack| {
+            let mut commands = Commands::new(call, &self.lua, &self.watch, terms)?;
+            let ended = self.execute(stack, &mut commands, functions, words);
+            let outcome = match ceiling::set(&self.lua, MEMORY_MAX).and(ended) {
+                Ok(true) if !self.watch.is_stopped() => Ok(()),
+                Ok(_) => Err(stack.pop_held().map_or_else(Stop::Failure, Stop::Problem)),
+                Err(error) => Err(Stop::Failure(error)),
+            };
+            if outcome.as_ref().is_err_and(Stop::is_for_memory) {
+                commands.ran_out(&self.lua);
             }
-            Ok((_, problem)) => Err(match problem_text(&problem) {
-                (text, Some(line)) => format!("{text} script: {}, on {chunk}:{line}.", name()),
-                (text, None) => format!("{text} script: {}", name()),
-            }),
-            Err(error) => Err(format!("ERR {}", raise::read(&error).0)),
+            Ok(outcome.and_then(|()| self.reply(stack, call).map_err(Stop::Failure)))
+        })
+    }
+
+    /// Whether it came to its end; its value, or what stopped it, is pushed.
+    fn execute(
+        &self,
+        stack: &Stack<'_>,
+        commands: &mut Commands<'_, '_>,
+        functions: [&Value; 2],
+        words: [&Args<'_>; 2],
+    ) -> mlua::Result<bool> {
+        commands.set_bound(&self.lua)?;
+        functions.into_iter().try_for_each(|function| stack.push_held(function))?;
+        let size = words.iter().map(|words| words.bytes() + VALUE_BYTES * words.len()).sum();
+        make(&self.lua, size, || words.into_iter().try_for_each(|words| push_list(stack, words)))?;
+        invoke::with_host(commands, || self.watch.over(|| stack.call(3)))
+    }
+
+    /// Writes the last value as the reply. If the script is stopped meanwhile, its caller tells why.
+    fn reply(&self, stack: &Stack<'_>, call: &mut Call<'_>) -> mlua::Result<()> {
+        let mut goes_on = || self.watch.look(&self.lua).is_ok();
+        let (is_resp3, longest) = (self.watch.is_resp3(), call.allowance.longest());
+        // It makes nothing but the names of the fields that it looks for.
+        make(&self.lua, 0, || {
+            stack.pop(|value| convert::reply(value, is_resp3, longest, &mut goes_on, &mut call.reply));
+            Ok(())
+        })
+    }
+}
+
+impl Stop {
+    fn is_for_memory(&self) -> bool {
+        match self {
+            Self::Problem(problem) => problem.as_string().is_some_and(|text| *text == raise::NO_MEMORY),
+            Self::Failure(error) => raise::read(error).1 == raise::Kind::Memory,
         }
     }
 
-    fn table(&self, words: &Args<'_>) -> mlua::Result<Table> {
-        self.lua.create_sequence_from(words.iter().map(LuaString::wrap))
+    /// The text of the error reply, with the name of the script and the place in it.
+    fn text(&self, name: &str, chunk: &str) -> String {
+        match self {
+            Self::Problem(problem) => match problem_text(problem) {
+                (text, Some(line)) => format!("{text} script: {name}, on {chunk}:{line}."),
+                (text, None) => format!("{text} script: {name}"),
+            },
+            Self::Failure(error) => format!("ERR {}", raise::read(error).0),
+        }
     }
+}
+
+fn push_list(stack: &Stack<'_>, words: &Args<'_>) -> mlua::Result<()> {
+    stack.push_table(words.len(), 0)?;
+    (1..).zip(words.iter()).try_for_each(|(number, word)| {
+        stack.push(Item::String(word))?;
+        stack.set_item(number)
+    })
 }
 
 /// The text for what stopped a script, and the line in it.
