@@ -42,6 +42,7 @@ use crate::net::forward::Forwards;
 use crate::net::peer::Latest;
 use crate::net::peer::LocalPeer;
 use crate::net::portion::Portions;
+use crate::net::pubsub::herald::Heralds;
 use crate::replication::links::Links;
 use crate::saved::Left;
 use crate::script::Scripts;
@@ -96,6 +97,8 @@ pub struct Node {
     pub stats: Stats,
     /// Which worker serves which connection.
     pub crew: Crew,
+    /// Listeners that are still to be woken.
+    pub heralds: Heralds,
     /// What the connections of each worker do together.
     pub rounds: Rounds,
     /// The buffers that no connection needs at the moment.
@@ -183,6 +186,7 @@ impl Node {
             portions: Portions::new(workers),
             kits: Kits::new(workers),
             crew: Crew::new(workers),
+            heralds: Heralds::new(workers),
             rounds: Rounds::new(workers),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),

@@ -31,6 +31,7 @@ use crate::net::http::Door;
 use crate::net::listener::Entrance;
 use crate::net::peer::{Latest, PeerConnection, Purpose};
 use crate::net::port::PortError;
+use crate::net::pubsub::herald;
 use crate::net::tls::{Tls, TlsError};
 use crate::net::{crew, forward};
 use crate::node::Node;
@@ -181,6 +182,7 @@ async fn live(
     tasks.spawn(reclaim::run(Arc::clone(&node)));
     executor.spawn_aside(execute::run(Arc::clone(&node)));
     executor.spawn_on_each(|worker| round::run(Arc::clone(&node), worker));
+    executor.spawn_on_each(|worker| herald::run(Arc::clone(&node), worker));
     tasks.spawn(crew::run(Arc::clone(&node)));
     executor.spawn(expire::run(Arc::clone(&node)));
     executor.spawn_aside(tend::run(Arc::clone(&node)));

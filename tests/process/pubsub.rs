@@ -125,6 +125,26 @@ fn no_message_is_left_out_where_delivering_takes_long() {
 }
 
 #[test]
+fn hundreds_of_listeners_are_woken_in_turns_and_no_publisher_outruns_them() {
+    let cluster = Cluster::start_with(2, &["--threads", "1"]);
+    // Five messages; their sockets take all.
+    let set = [&b"CONFIG"[..], b"SET", b"client-output-buffer-limit", b"pubsub 3000 0 0"];
+    assert!(cluster.client(0).call_bytes(&set).expect("CONFIG SET").is_ok());
+    let mut listeners: Vec<_> =
+        (0..700).map(|_| listener(cluster.nodes[0].client, "SUBSCRIBE news")).collect();
+    for index in 0..2 {
+        let mut publisher = cluster.client(index);
+        for number in 0..40 {
+            assert_eq!(ask(&mut publisher, &format!("PUBLISH news {number:0500}")), Reply::Integer(700));
+        }
+        for listener in &mut listeners {
+            let mut next = || listener.reply().expect("a message").items()[2].text().parse::<usize>();
+            assert!((0..40).all(|number| next() == Ok(number)));
+        }
+    }
+}
+
+#[test]
 fn who_hears_of_a_write_reads_it() {
     let _alone = alone();
     let cluster = Cluster::start(3);

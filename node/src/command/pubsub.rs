@@ -248,7 +248,7 @@ mod tests {
         fn publish(&self, is_shard: bool, channel: &str, limits: &Limits) -> Delivered {
             let channel = Bytes::copy_from_slice(channel.as_bytes());
             let message = Message { is_shard, channel, payload: Bytes::from_static(b"hi") };
-            self.registry.hub.deliver(&message, limits, Tick(0))
+            self.registry.hub.deliver(&message, None, limits, Tick(0))
         }
 
         fn messages(&self, who: usize) -> String {

@@ -35,6 +35,7 @@ use crate::env::Tick;
 use crate::env::random::Random;
 use crate::executor::{Effort, worker_number};
 use crate::net::peer::Tenure;
+use crate::net::pubsub::herald;
 use crate::node::Node;
 use crate::replication::effect::Effects;
 use crate::replication::primary::Waits;
@@ -65,6 +66,8 @@ pub struct Batch {
     pub(super) operations: Vec<Operation>,
     /// What was published and is not everywhere yet.
     pub(super) published: Vec<Published>,
+    /// It has published to many, while those of an earlier message were not all woken.
+    pub(super) behind_listeners: Option<herald::Place>,
     /// For what its scripts have published.
     pub(super) receipts: Receipts,
     pub(super) waits: Waits,
@@ -136,6 +139,7 @@ impl Batch {
             tasks: Vec::new(),
             operations: Vec::new(),
             published: Vec::new(),
+            behind_listeners: None,
             receipts: Receipts::None,
             waits: Waits::default(),
             blocked: Vec::new(),
@@ -204,6 +208,7 @@ impl Batch {
         self.late.clear();
         self.operations.clear();
         self.published.clear();
+        self.behind_listeners = None;
         self.receipts = Receipts::None;
         self.waits.clear();
         self.blocked.clear();

@@ -22,6 +22,7 @@ use super::publish;
 use super::route::{Port, moved};
 use crate::env::Tick;
 use crate::executor::blocking;
+use crate::net::pubsub::herald;
 use crate::node::Node;
 use crate::store::Source;
 
@@ -71,6 +72,7 @@ impl Batch {
             }
             self.count_receivers(&published, &counts);
         }
+        herald::wait_at(self.behind_listeners.take()).await;
         self.hold_lease(node, deadline).await;
         self.tell(node);
         // Last, so that a lease that ends meanwhile costs no answer.

@@ -13,17 +13,19 @@ use super::parts::{Failure, Operation, Task, TaskRequest};
 use crate::env::Tick;
 use crate::env::mistake::{Mistake, makes};
 use crate::env::witness::{self, Answered};
+use crate::net::pubsub::herald;
 use crate::node::Node;
 use crate::replication::primary::{Settlement, Waits};
 use crate::store::partition::Role;
 
 impl Batch {
-    /// Nothing to wait for: no receipts are needed, what was executed is on every holder, and the lease held `done_at`,
+    /// Nothing to wait for: no receipts or listeners, what was executed is on every holder, and the lease held `done_at`,
     /// a look at the clock after the last operation was executed.
     #[must_use]
     pub fn is_settled(&self, node: &Node, done_at: Tick) -> bool {
         let is_settled = self.waits.are_acknowledged()
             && !self.receipts.are_needed()
+            && self.behind_listeners.is_none()
             && self.run.is_some()
             && self.is_leased_at(node, done_at);
         if is_settled {
@@ -38,6 +40,7 @@ impl Batch {
         self.confirm(node);
         self.settle(node, deadline).await;
         self.write_later(node).await;
+        herald::wait_at(self.behind_listeners.take()).await;
         self.hold_lease(node, deadline).await;
         self.tell(node);
         self.receipts.wait(node, deadline).await;

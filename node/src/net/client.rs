@@ -4,6 +4,7 @@
 //! Not here: all of them together (`clients`), what only its own task sees (`session`).
 
 mod list;
+mod messages;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{
@@ -13,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use super::intake::LONG_REQUEST_BYTES;
-use super::outbox::{Appended, Frame, Limits, Outbox};
+use super::outbox::Outbox;
 use super::pubsub::Counts;
 use super::session::PortKind;
 use super::wake::Wake;
@@ -122,6 +123,7 @@ pub struct Client {
     /// Given when it is killed or unblocked, or when the first message waits for it.
     wake: Wake,
     is_resting: AtomicBool,
+    worker: AtomicUsize,
     labels: Mutex<Labels>,
 }
 
@@ -186,6 +188,7 @@ impl Client {
             killed: AtomicBool::new(false),
             wake: Wake::default(),
             is_resting: AtomicBool::new(false),
+            worker: AtomicUsize::new(0),
             labels: Mutex::default(),
         }
     }
@@ -344,41 +347,6 @@ impl Client {
     /// What that was told last, also if that client is gone.
     pub fn redirect(&self) -> i64 {
         self.redirect.load(Relaxed)
-    }
-
-    /// What others have to say to it, if anybody ever had.
-    pub fn outbox(&self) -> Option<&Outbox> {
-        self.outbox.get().map(Box::as_ref)
-    }
-
-    /// Something waits to be written to it.
-    pub fn has_messages(&self) -> bool {
-        self.outbox().is_some_and(|outbox| !outbox.is_empty())
-    }
-
-    /// Hands a message to its connection. True if it is closed instead, since too much waits.
-    pub fn push(&self, frame: Frame, limits: &Limits, now: Tick) -> bool {
-        match self.outbox.get_or_init(Box::default).append(frame, limits, now) {
-            Appended::First => self.wake(),
-            Appended::Behind | Appended::Closed => {}
-            Appended::Overrun => {
-                self.kill();
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Closes it if more than the soft limit has waited for too long: of `messages`, or of `replies`. True if so.
-    pub fn close_overrun(&self, messages: &Limits, replies: &Limits, now: Tick) -> bool {
-        let output = if self.has_flag(Flag::Told) { 0 } else { self.held().output as usize };
-        let is_over = self.outbox().is_some_and(|outbox| outbox.overruns(messages, now))
-            // It has sent nothing since it began to get its replies.
-            || replies.soft > 0 && output > replies.soft && now.since(self.last_used()) >= replies.patience;
-        if is_over {
-            self.kill();
-        }
-        is_over
     }
 
     /// Its name; empty when it has none.

@@ -204,6 +204,7 @@ impl Connection {
     }
 
     async fn run(mut self: Box<Self>) -> io::Result<()> {
+        self.place.client.set_worker(worker_number());
         let seat = Seat::new(&self.node.rounds, worker_number(), Arc::clone(&self.place.client));
         let (mut due, mut effort) = (Due::Read, Effort::default());
         loop {

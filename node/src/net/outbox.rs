@@ -39,6 +39,12 @@ impl Frame {
         let len = rope.len();
         Self { pieces: rope.take_pieces().into_iter().collect(), len }
     }
+
+    /// Its length.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.len
+    }
 }
 
 /// How much may wait for a client. 0 sets no limit.

@@ -12,7 +12,7 @@ use korum_protocol::resp::Args;
 use smallvec::SmallVec;
 
 use super::cache::THREADS;
-use crate::env::{Clock, Tick};
+use crate::env::Tick;
 use crate::executor::lock;
 
 /// A script that runs for longer keeps new connections away from its thread.
@@ -115,11 +115,11 @@ impl Runs {
         &self,
         kind: Kind,
         worker: Option<usize>,
+        since: Tick,
         function: Option<(&[u8], &[u8], Args<'_>)>,
     ) -> Running<'_> {
         let thread = self.of_thread(worker.unwrap_or(0));
         thread.running[kind as usize].fetch_add(1, Release);
-        let since = Clock::system().now();
         let begun = worker.map(|_| &thread.begun);
         begun.inspect(|begun| begun.store(since.0, Relaxed));
         let number = thread.next.fetch_add(1, Relaxed);
@@ -172,7 +172,7 @@ mod tests {
     fn only_what_runs_is_killed_and_only_of_its_kind() {
         let runs = Runs::default();
         assert!(!runs.kill(Kind::Script));
-        let running = runs.begin(Kind::Script, Some(0), None);
+        let running = runs.begin(Kind::Script, Some(0), Tick(1), None);
         assert!(runs.kill(Kind::Script) && !runs.kill(Kind::Function));
         drop(running);
         assert!(!runs.kill(Kind::Script));
@@ -181,8 +181,8 @@ mod tests {
     #[test]
     fn the_thread_of_a_slow_script_is_known() {
         let runs = Runs::default();
-        let running = runs.begin(Kind::Script, Some(0), None);
-        let now = Clock::system().now();
+        let now = Tick(1);
+        let running = runs.begin(Kind::Script, Some(0), now, None);
         assert!(!runs.is_slow(0, now) && runs.is_slow(0, now + 2 * SLOW));
         assert!(!runs.is_slow(1, now + 2 * SLOW));
         drop(running);
@@ -195,7 +195,8 @@ mod tests {
         let name = Bytes::from_static(b"f");
         let long = [b'x'; 2 * SHOWN_BYTES as usize];
         let ranges = std::iter::once(0..long.len()).collect::<Vec<_>>();
-        let running = runs.begin(Kind::Function, None, Some((&name, b"FCALL", Args::new(&long, &ranges))));
+        let running =
+            runs.begin(Kind::Function, None, Tick(1), Some((&name, b"FCALL", Args::new(&long, &ranges))));
         let shown = runs.running_function().unwrap();
         assert_eq!(shown.name[..], name);
         assert!(shown.command().eq([b"FCALL", &long[..SHOWN_BYTES.into()]]));

@@ -141,8 +141,8 @@ pub fn run(call: &mut Call<'_>, script: &Script<'_>) {
         let function = vm.compile(script.digest, header.body)?;
         call.scripts.keep(script.digest, script.source);
         let scripts = call.scripts;
-        vm.watch.begin(&vm.lua, scripts, Running::Script, scripts.time_limit());
-        let _running = scripts.runs.begin(Kind::Script, worker(), None);
+        let began = vm.watch.begin(&vm.lua, scripts, Running::Script, scripts.time_limit());
+        let _running = scripts.runs.begin(Kind::Script, worker(), began, None);
         let reads_only = header.reads_only || script.reads_only;
         let terms = Terms { slot: script.slot, reads_only, allows_full: header.allows_full };
         let replied = vm.run(call, terms, [&vm.run, &function], [&script.keys, &script.arguments])?;
@@ -161,10 +161,11 @@ pub fn call(call: &mut Call<'_>, which: &FunctionCall<'_>) {
     let outcome = with_vm(|vm| {
         let function = vm.function_of(which.kept, &which.function.name, call.scripts)?;
         let scripts = call.scripts;
-        vm.watch.begin(&vm.lua, scripts, Running::Function, scripts.time_limit());
+        let began = vm.watch.begin(&vm.lua, scripts, Running::Function, scripts.time_limit());
         let _running = scripts.runs.begin(
             Kind::Function,
             worker(),
+            began,
             Some((&which.function.name, which.command, which.words)),
         );
         let (reads_only, allows_full) = (which.function.reads_only(), which.function.allows_full());

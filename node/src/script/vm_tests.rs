@@ -270,6 +270,12 @@ fn nothing_is_left_behind_for_the_next_script() {
             "local co = coroutine.wrap(function() coroutine.yield(redis.call('ping').ok) end) return co()",
             "$4|PONG|",
         ),
+        (
+            "local t, u = {}, setmetatable({}, {__newindex = error}) \
+             for _, it in ipairs({t, u}) do table.insert(it, 'b') table.insert(it, 1, 'a') table.insert(it, nil) end \
+             return table.concat(t) .. table.concat(u)",
+            "$4|abab|",
+        ),
         ("local t = {3,1,2} table.sort(t) return table.concat(t, ',')", "$5|1,2,3|"),
         ("return os.clock() >= 0", ":1|"),
     ]);
@@ -358,6 +364,15 @@ fn what_a_function_in_a_search_raises_comes_through() {
         (
             "local a = string.gsub('x', 'x', function() error('boom') end) return a",
             "-ERR user_script:1: boom:1.|",
+        ),
+        (
+            "local a = table.insert(nil, 1) return a",
+            "-ERR user_script:1: bad argument #1 to 'insert' (table expected, got nil):1.|",
+        ),
+        ("table.insert({}, 1, 2, 3)", "-ERR user_script:1: wrong number of arguments to 'insert':1.|"),
+        (
+            "local a = unpack({}, 'x') return a",
+            "-ERR user_script:1: bad argument #2 to 'unpack' (number expected, got string):1.|",
         ),
         ("local a = table.sort({3, 'x'}) return a", "-ERR attempt to compare string with number:1.|"),
         (

@@ -73,8 +73,14 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Begins for what is run next, which has so long.
-    pub fn begin(self: &Rc<Self>, lua: &Lua, scripts: &Arc<Scripts>, running: Running, limit: Duration) {
+    /// Begins for what is run next, which has so long from the moment that is returned.
+    pub fn begin(
+        self: &Rc<Self>,
+        lua: &Lua,
+        scripts: &Arc<Scripts>,
+        running: Running,
+        limit: Duration,
+    ) -> Tick {
         self.running.set(running);
         self.began.set(Clock::system().now());
         self.until.set(self.began.get() + limit);
@@ -91,6 +97,7 @@ impl Watch {
         self.rights.take();
         self.seed(0);
         self.arm(lua);
+        self.began.get()
     }
 
     /// Sets a limit from now on.

@@ -4,8 +4,11 @@ Both servers have one thread that serves. What is told is the median, over the r
 With `--nodes 3` Korum keeps two copies, and the other client asks for keys of all nodes; theirs stays one server.
 """
 
+import contextlib
+import functools
 import itertools
 import multiprocessing
+import resource
 import time
 
 from bench import load
@@ -29,11 +32,12 @@ def run(bench, options):
     report = Report(options.json, bench.versions() if options.alone else bench.versions("theirs"))
     servers = [*([] if options.alone else [bench.redis()]), bench.korum(options.nodes, threads=1, replication=2)]
     waits = {}
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
     for _ in range(options.rounds):
         for server in servers:
             load.run(nodes=server.ports, keys=options.count, in_turn=True, size=20, connections=4, pipeline=50)
             with Connection(server.ports[0], timeout=120.0) as client:
-                for name, work in steps(client, options.count):
+                for name, work in itertools.chain(steps(client, options.count), broadcasts(client, server.ports[0])):
                     waits.setdefault(name, {}).setdefault(server.name, []).append(longest_wait(server.ports[0], work))
     rows = [[name, *(median(found[server.name]) for server in servers)] for name, found in waits.items()]
     report.table(f"the longest wait of another client's GET, ms; {options.count:,} keys, and as many items of a collection",
@@ -103,6 +107,22 @@ def steps(client, count):
     yield "SCAN with COUNT of all keys", lambda: client.call("SCAN", 0, "COUNT", count)
     yield "KEYS *", lambda: client.call("KEYS", "*")
     yield "FLUSHALL", lambda: remove("FLUSHALL")
+
+
+def broadcasts(client, port):
+    """The same for messages to many listeners."""
+    def publish(listeners, message):
+        client.call("PUBLISH", "news", message)
+        for listener in listeners:
+            listener.read()
+
+    for count, name, message in [(5000, "100 B", VALUE[:100]), (500, "1 MB", VALUE[:1_000_000])]:
+        with contextlib.ExitStack() as stack:
+            listeners = [stack.enter_context(Connection(port, timeout=120.0)) for _ in range(count)]
+            for listener in listeners:
+                listener.call("SUBSCRIBE", "news")
+            yield f"PUBLISH of {name} to {count} listeners", functools.partial(publish, listeners, message)
+        time.sleep(FREEING_SECONDS)
 
 
 def longest_wait(port, work):

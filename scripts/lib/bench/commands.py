@@ -65,6 +65,8 @@ PFCOUNT {{p}}all p
 PUBLISH channel message
 EVAL "return redis.call('INCR', KEYS[1])" 1 n:#
 EVAL "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0" 1 lock:# token
+EVAL "local n = redis.call('ZCARD', KEYS[1]) if n < 5 then redis.call('ZADD', KEYS[1], n, ARGV[1] .. n) end redis.call('PEXPIRE', KEYS[1], 60000) return {{n, 5 - n}}" 1 rate:# at
+EVAL "local n = 0 for i = 1, 20 do n = n + string.match(ARGV[1], ':(%d+)') end return n" 1 o:# user:1234
 EVAL "return cjson.decode(cjson.encode(redis.call('HGETALL', KEYS[1])))" 1 o:#
 EVAL "return cmsgpack.unpack(cmsgpack.pack({{name = ARGV[1], tries = 3, tags = {{1, 2, 3}}}})).name" 1 o:# job
 EVAL "local t = {{}} for i = 1, 50 do table.insert(t, i * 37 % 101) end table.sort(t) return t[1]" 1 o:#

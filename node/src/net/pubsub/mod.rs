@@ -2,11 +2,13 @@
 //!
 //! For: subscriptions of this node's clients, delivery of one message to all of them, shard channels whose slot
 //! moves away.
-//! Not here: commands (`command::pubsub`), other nodes (`dispatch::publish`), the queue of a client (`outbox`).
+//! Not here: commands (`command::pubsub`), other nodes (`dispatch::publish`), the queue of a client (`outbox`),
+//! waking thousands (`herald`).
 //!
 //! A message is handed over under the registry's read lock, and subscriptions change under its write lock. So when a
 //! subscription has ended, nothing of it comes any more, and who published something afterwards finds nobody.
 
+pub mod herald;
 pub mod registry;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,8 +21,9 @@ use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
+use self::herald::Fanout;
 use super::clients::{Client, Flag};
-use super::outbox::{Frame, Limits};
+use super::outbox::{Appended, Frame, Limits};
 use super::session::PortKind;
 use crate::env::Tick;
 
@@ -142,8 +145,14 @@ impl Hub {
         self.read().len(topic)
     }
 
-    /// Hands a message to all who listen here. Never waits for any of them.
-    pub fn deliver(&self, message: &Message, limits: &Limits, now: Tick) -> Delivered {
+    /// Hands a message to all who listen here. Never waits for any of them. Without a `fanout` all are woken at once.
+    pub fn deliver(
+        &self,
+        message: &Message,
+        mut fanout: Option<&mut Fanout<'_>>,
+        limits: &Limits,
+        now: Tick,
+    ) -> Delivered {
         let mut delivered = Delivered::default();
         if !self.has_listeners(message.is_shard) {
             return delivered;
@@ -157,7 +166,14 @@ impl Hub {
             reply.bulk(&message.channel);
             reply.bulk_held(&message.payload);
         };
-        hand_over(registry.listeners(topic, &message.channel), plain, limits, now, &mut delivered);
+        hand_over(
+            registry.listeners(topic, &message.channel),
+            plain,
+            fanout.as_deref_mut(),
+            limits,
+            now,
+            &mut delivered,
+        );
         // What is said of maps is not for who listens to everything.
         if message.is_shard || message.channel == EPOCH_CHANNEL {
             return delivered;
@@ -170,7 +186,7 @@ impl Hub {
                 reply.bulk(&message.channel);
                 reply.bulk_held(&message.payload);
             };
-            hand_over(listeners, with_pattern, limits, now, &mut delivered);
+            hand_over(listeners, with_pattern, fanout.as_deref_mut(), limits, now, &mut delivered);
         }
         delivered
     }
@@ -189,7 +205,7 @@ impl Hub {
             }
         }
         let channel = Bytes::from_static(EPOCH_CHANNEL);
-        self.deliver(&Message { is_shard: false, channel, payload: payload.into() }, limits, now)
+        self.deliver(&Message { is_shard: false, channel, payload: payload.into() }, None, limits, now)
     }
 
     /// A new map is in force: who listens through the cluster port to a shard channel that another node serves now is
@@ -219,7 +235,7 @@ impl Hub {
                 reply.bulk(&channel);
                 reply.integer(counts.shown(Topic::Shard) as i64);
             };
-            hand_over(std::iter::once(&client), write, limits, now, &mut delivered);
+            hand_over(std::iter::once(&client), write, None, limits, now, &mut delivered);
         }
         self.count(&registry);
         delivered
@@ -230,6 +246,7 @@ impl Hub {
 fn hand_over<'c>(
     clients: impl Iterator<Item = &'c Arc<Client>>,
     write: impl Fn(&mut ReplyWriter<'_>),
+    mut fanout: Option<&mut Fanout<'_>>,
     limits: &Limits,
     now: Tick,
     delivered: &mut Delivered,
@@ -239,7 +256,13 @@ fn hand_over<'c>(
         let version = client.version();
         let place = &mut written[usize::from(version == ProtocolVersion::Resp3)];
         let frame = place.get_or_insert_with(|| Frame::write(version, &write)).clone();
+        let (bytes, appended) = (frame.bytes(), client.append(frame, limits, now));
+        match (&mut fanout, appended == Appended::First) {
+            (Some(fanout), is_first) => fanout.note(client, bytes, is_first),
+            (None, true) => client.wake(),
+            (None, false) => {}
+        }
         delivered.receivers += 1;
-        delivered.overruns += usize::from(client.push(frame, limits, now));
+        delivered.overruns += usize::from(appended == Appended::Overrun);
     }
 }

@@ -1,0 +1,195 @@
+//! Thousands of listeners are woken a few at a time.
+//!
+//! For: the other clients of their workers, who would wait until all have written; and publishers, who are still to be no
+//! faster than that writing.
+//! Not here: who gets a message (`pubsub`), where it waits (`outbox`).
+//!
+//! Each worker has a line of listeners who have a message and do not know it, and a task that wakes some and then yields. A
+//! publisher who finds others in the line of its worker is answered when those are woken.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Notify, oneshot};
+
+use crate::executor::{lock, worker_number};
+use crate::net::clients::Client;
+use crate::net::large::MESSAGES_BYTES;
+use crate::node::Node;
+
+/// Short writes that are begun at once: less than a millisecond.
+const WRITES_MAX: usize = 64;
+/// So many bytes take as long as another write.
+const WRITE_BYTES: usize = 8 << 10;
+/// Longest wait of a publisher: well below that of one at another node for its answer.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// The lines of all workers.
+pub struct Heralds(Box<[Herald]>);
+
+#[derive(Default)]
+struct Herald {
+    /// A listener stands here once for all that waits for it, so this is bounded by the clients and their batches.
+    line: Mutex<VecDeque<Next>>,
+    has_work: Notify,
+}
+
+enum Next {
+    Listener(Arc<Client>),
+    Publisher(oneshot::Sender<()>),
+}
+
+/// A publisher's place in a line.
+pub struct Place(oneshot::Receiver<()>);
+
+/// One message on its way to the listeners.
+pub struct Fanout<'h> {
+    heralds: &'h Heralds,
+    /// What they have to write so far.
+    writes: usize,
+    /// If it is for many, and others were not woken yet.
+    pub place: Option<Place>,
+}
+
+impl Heralds {
+    /// For so many workers.
+    #[must_use]
+    pub fn new(workers: usize) -> Self {
+        Self((0..workers.max(1)).map(|_| Herald::default()).collect())
+    }
+
+    /// For a message of a publisher who can wait.
+    #[must_use]
+    pub fn fanout(&self) -> Fanout<'_> {
+        Fanout { heralds: self, writes: 0, place: None }
+    }
+}
+
+impl Fanout<'_> {
+    /// A listener has got so many bytes; if they are the `first` that wait, it is woken, now or in its turn.
+    pub(super) fn note(&mut self, client: &Arc<Client>, bytes: usize, is_first: bool) {
+        let before = self.writes;
+        self.writes += writes(bytes);
+        if before < WRITES_MAX && self.writes >= WRITES_MAX {
+            self.place = self.heralds.0[worker_number()].place();
+        }
+        if is_first && before < WRITES_MAX {
+            client.wake();
+        } else if is_first {
+            self.heralds.0[client.worker()].add(client);
+        }
+    }
+}
+
+impl Herald {
+    fn add(&self, client: &Arc<Client>) {
+        let mut line = lock(&self.line);
+        if line.is_empty() {
+            self.has_work.notify_one();
+        }
+        line.push_back(Next::Listener(Arc::clone(client)));
+    }
+
+    fn place(&self) -> Option<Place> {
+        let mut line = lock(&self.line);
+        (!line.is_empty()).then(|| {
+            let (sender, receiver) = oneshot::channel();
+            line.push_back(Next::Publisher(sender));
+            Place(receiver)
+        })
+    }
+
+    /// False if nobody is left.
+    fn wake_some(&self) -> bool {
+        let (mut line, mut begun) = (lock(&self.line), 0);
+        while begun < WRITES_MAX
+            && let Some(next) = line.pop_front()
+        {
+            match next {
+                Next::Listener(client) => {
+                    begun += writes(client.outbox().map_or(0, |outbox| outbox.bytes()));
+                    client.wake();
+                }
+                Next::Publisher(sender) => drop(sender.send(())),
+            }
+        }
+        !line.is_empty()
+    }
+}
+
+/// What it takes a connection to write so many bytes of messages, until it yields: as many short writes.
+fn writes(bytes: usize) -> usize {
+    1 + bytes.min(MESSAGES_BYTES) / WRITE_BYTES
+}
+
+/// Waits until those before a place are woken.
+pub async fn wait_at(place: Option<Place>) {
+    if let Some(Place(reached)) = place {
+        let _ = tokio::time::timeout(PATIENCE, reached).await;
+    }
+}
+
+/// Wakes the listeners of a worker, on that worker, until the task is dropped.
+pub async fn run(node: Arc<Node>, worker: usize) {
+    let herald = &node.heralds.0[worker];
+    loop {
+        herald.has_work.notified().await;
+        // First those that were woken at once.
+        tokio::task::yield_now().await;
+        while herald.wake_some() {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+    use crate::env::Tick;
+    use crate::net::session::PortKind;
+
+    fn clients(count: u64) -> Vec<Arc<Client>> {
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        (0..count).map(|id| Arc::new(Client::new(id, address, address, PortKind::Client, Tick(0)))).collect()
+    }
+
+    /// How many were woken since the last time.
+    fn woken(clients: &[Arc<Client>]) -> usize {
+        let context = &mut Context::from_waker(Waker::noop());
+        clients.iter().filter(|client| pin!(client.woken()).poll(context).is_ready()).count()
+    }
+
+    fn publish(heralds: &Heralds, clients: &[Arc<Client>], bytes: usize, is_first: bool) -> Option<Place> {
+        let mut fanout = heralds.fanout();
+        clients.iter().for_each(|client| fanout.note(client, bytes, is_first));
+        fanout.place
+    }
+
+    #[test]
+    fn few_listeners_are_woken_at_once_and_fewer_for_a_long_message() {
+        for (bytes, at_once) in [(100, 64), (1 << 20, 2)] {
+            let clients = clients(100);
+            assert!(publish(&Heralds::new(1), &clients, bytes, true).is_none());
+            assert_eq!(woken(&clients), at_once);
+        }
+    }
+
+    #[test]
+    fn all_are_woken_in_their_turn_and_the_next_publisher_for_many_waits_for_that() {
+        let (heralds, clients) = (Heralds::new(1), clients(200));
+        assert!(publish(&heralds, &clients, 100, true).is_none());
+        assert!(publish(&heralds, &clients[..10], 100, false).is_none(), "one for a few does not");
+        let Place(mut second) = publish(&heralds, &clients, 100, false).expect("others stand in line");
+        assert_eq!(woken(&clients), 64);
+        for (has_more, count) in [(true, 64), (true, 64), (false, 8)] {
+            assert!(second.try_recv().is_err());
+            assert_eq!((heralds.0[0].wake_some(), woken(&clients)), (has_more, count));
+        }
+        assert!(second.try_recv().is_ok());
+    }
+}
