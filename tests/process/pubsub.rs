@@ -125,7 +125,7 @@ fn no_message_is_left_out_where_delivering_takes_long() {
 }
 
 #[test]
-fn hundreds_of_listeners_are_woken_in_turns_and_no_publisher_outruns_them() {
+fn no_publisher_outruns_hundreds_of_listeners() {
     let cluster = Cluster::start_with(2, &["--threads", "1"]);
     // Five messages; their sockets take all.
     let set = [&b"CONFIG"[..], b"SET", b"client-output-buffer-limit", b"pubsub 3000 0 0"];

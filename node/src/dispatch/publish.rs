@@ -38,7 +38,7 @@ use crate::command::unit::put_word;
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
-use crate::net::pubsub::herald::{Fanout, Place, wait_at};
+use crate::net::pubsub::herald::{Place, wait_at};
 use crate::net::pubsub::{Message, Topic};
 use crate::node::Node;
 use crate::replication::effect::Effects;
@@ -149,7 +149,7 @@ impl Batch {
         }
         let (channel, payload) = (self.means.source.keep(&args[1]), self.means.source.keep(&args[2]));
         let message = Message { is_shard, channel, payload };
-        let count = if is_late { 0 } else { deliver_in_turn(node, &message, &mut self.behind_listeners) };
+        let count = if is_late { 0 } else { deliver(node, &message, Some(&mut self.behind_listeners)) };
         if !has_others && !is_late {
             return self.reply(caller.version).integer(count);
         }
@@ -211,25 +211,18 @@ impl Batch {
     }
 }
 
-/// Hands a message to those who listen at this node; how many.
-fn deliver(node: &Node, message: &Message, fanout: Option<&mut Fanout<'_>>) -> i64 {
+/// Hands a message to those who listen at this node; how many. A publisher who can wait may be given a `place` for that.
+fn deliver(node: &Node, message: &Message, place: Option<&mut Option<Place>>) -> i64 {
     let hub = &node.clients.hub;
     if !hub.has_listeners(message.is_shard) {
         return 0;
     }
-    let delivered = hub.deliver(message, fanout, &node.live.pubsub_limits(), node.clock().now());
+    let mut fanout = place.map(|place| node.heralds.fanout(place));
+    let delivered = hub.deliver(message, fanout.as_mut(), &node.live.pubsub_limits(), node.clock().now());
     if delivered.overruns > 0 {
         node.stats.of(worker_number()).add(Counter::OutputOverruns, delivered.overruns as u64);
     }
     delivered.receivers as i64
-}
-
-/// The same for a publisher who waits at a `place` afterwards, if it is given one.
-fn deliver_in_turn(node: &Node, message: &Message, place: &mut Option<Place>) -> i64 {
-    let mut fanout = node.heralds.fanout();
-    let count = deliver(node, message, Some(&mut fanout));
-    *place = place.take().or(fanout.place);
-    count
 }
 
 /// Hands over what was not yet, here and at all other nodes that are up. For each message, how many received it: at
@@ -239,7 +232,7 @@ fn deliver_in_turn(node: &Node, message: &Message, place: &mut Option<Place>) ->
 pub(super) async fn spread(node: &Node, published: &[Published]) -> Vec<i64> {
     let mut place = None;
     let here =
-        |it: &Published| if it.is_delivered { 0 } else { deliver_in_turn(node, &it.message, &mut place) };
+        |it: &Published| if it.is_delivered { 0 } else { deliver(node, &it.message, Some(&mut place)) };
     let mut counts: Vec<i64> = published.iter().map(here).collect();
     let until = node.clock().now() + PEERS_WAIT;
     let mut first = 0;

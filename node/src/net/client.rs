@@ -124,6 +124,7 @@ pub struct Client {
     wake: Wake,
     is_resting: AtomicBool,
     worker: AtomicUsize,
+    is_in_line: AtomicBool,
     labels: Mutex<Labels>,
 }
 
@@ -189,6 +190,7 @@ impl Client {
             wake: Wake::default(),
             is_resting: AtomicBool::new(false),
             worker: AtomicUsize::new(0),
+            is_in_line: AtomicBool::new(false),
             labels: Mutex::default(),
         }
     }

@@ -132,15 +132,15 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
     ///
     /// # Errors
     /// When there is no such capture, or its end did not come.
-    pub fn capture(&self, number: usize, start: usize, end: usize) -> Result<Capture, Problem> {
+    pub fn capture(&self, number: usize, start: usize, end: usize) -> Result<Capture, &'static str> {
         if number >= self.level {
             if number > 0 {
-                return Err(Problem::Pattern("invalid capture index"));
+                return Err("invalid capture index");
             }
             return Ok(Capture { start, length: Length::Bytes(end - start) });
         }
         match self.captures[number] {
-            Capture { length: Length::Open, .. } => Err(Problem::Pattern("unfinished capture")),
+            Capture { length: Length::Open, .. } => Err("unfinished capture"),
             capture => Ok(capture),
         }
     }

@@ -4,10 +4,11 @@
 //! moved to a stack of references and back, which takes longer than most of what is done with it.
 //! Not here: reading tables (`table`), what arguments have to be (`arguments`), how much memory there may be (`ceiling`).
 //!
-//! It is sound by three rules.
+//! It is sound by three rules, for one interpreter on a thread.
 //! - **No error of Lua jumps over a frame of Rust.** Reading raises none. What allocates is done here only while the
 //!   `ceiling` is lifted, and else by mlua, which protects it; `collector` sees to it that no finalizer fails. Functions are
-//!   called in protected mode. No key that is nil or NaN is set, and no code of a script runs while a table is walked.
+//!   called in protected mode, and no key is set that is nil or NaN. One thing is left to those who call: nobody changes a
+//!   table while it is walked. [`appending`] is no part of this; it is written as a function of C.
 //! - **What is lent stays.** An [`Item`] borrows a place of the stack, and with it its string or table. Such places lie at or
 //!   below the *floor*, and nothing is taken from there.
 //! - **A frame has one [`Stack`].** A function of the host gets that of its own call, and [`open`] checks it.
@@ -179,8 +180,9 @@ impl<'l> Stack<'l> {
             if !ceiling::is_lifted() {
                 return self.push_held(&Value::String(self.lua.create_string(text)?));
             }
+            let start = if text.is_empty() { c"".as_ptr() } else { text.as_ptr().cast() };
             // SAFETY: there is room, and memory.
-            unsafe { ffi::lua_pushlstring_(self.state, text.as_ptr().cast(), text.len()) };
+            unsafe { ffi::lua_pushlstring_(self.state, start, text.len()) };
             self.moved(1);
             Ok(())
         })
@@ -257,7 +259,7 @@ impl<'l> Stack<'l> {
     /// their place, and its first is returned.
     ///
     /// # Errors
-    /// With what it has raised.
+    /// With what it has raised: an error of the host, or else as a text.
     ///
     /// # Panics
     /// While a value is being made or read. Like all that take values, when fewer were pushed.

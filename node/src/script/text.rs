@@ -117,11 +117,8 @@ fn push_captures<G: FnMut() -> bool>(
 ) -> mlua::Result<usize> {
     let count = matcher.count().max(or_whole.into());
     for number in 0..count {
-        let capture = matcher.capture(number, start, end);
-        stack.push(item_of(
-            text,
-            capture.map_err(|problem| error_of(stack.lua, problem, &Cell::new(None)))?,
-        ))?;
+        let capture = matcher.capture(number, start, end).map_err(|why| raise::at(stack.lua, why))?;
+        stack.push(item_of(text, capture))?;
     }
     Ok(count)
 }
@@ -205,7 +202,7 @@ fn gsub(stack: &Stack<'_>, watch: &Watch, guard: &Guard) -> mlua::Result<()> {
         let end = matcher.match_at(at).map_err(|problem| error_of(lua, problem, &stop))?;
         if let Some(end) = end {
             count += 1;
-            let refuse = |problem| error_of(lua, problem, &stop);
+            let refuse = |why| raise::at(lua, why);
             let put = |new: Item<'_>| put_replacement(lua, new, &text[at..end], &mut out);
             match &replacement {
                 Replacement::Text(new) => {
@@ -269,7 +266,7 @@ fn expand<G: FnMut() -> bool>(
     matcher: &Matcher<'_, G>,
     (start, end): (usize, usize),
     out: &mut Vec<u8>,
-) -> Result<(), Problem> {
+) -> Result<(), &'static str> {
     let mut at = 0;
     while at < news.len() {
         let plain = memchr::memchr(b'%', &news[at..]).unwrap_or(news.len() - at);

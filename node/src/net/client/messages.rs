@@ -3,7 +3,7 @@
 //! For: handing it over, and closing a client that does not read it.
 //! Not here: the queue (`outbox`), writing it (`large`), who gets what (`pubsub`, `tracking`, `monitors`).
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 
 use super::{Client, Flag};
 use crate::env::Tick;
@@ -45,6 +45,11 @@ impl Client {
 
     pub(in crate::net) fn set_worker(&self, worker: usize) {
         self.worker.store(worker, Relaxed);
+    }
+
+    /// Whether a herald is still to wake it; gives whether one was.
+    pub(in crate::net) fn set_in_line(&self, is_in_line: bool) -> bool {
+        self.is_in_line.swap(is_in_line, AcqRel)
     }
 
     /// Closes it if more than the soft limit has waited for too long: of `messages`, or of `replies`. True if so.

@@ -5,7 +5,7 @@
 //! Not here: who gets a message (`pubsub`), where it waits (`outbox`).
 //!
 //! Each worker has a line of listeners who have a message and do not know it, and a task that wakes some and then yields. A
-//! publisher who finds others in the line of its worker is answered when those are woken.
+//! publisher for many who finds others in line, at any worker, is answered when those are woken.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use crate::executor::{lock, worker_number};
+use crate::executor::lock;
 use crate::net::clients::Client;
 use crate::net::large::MESSAGES_BYTES;
 use crate::node::Node;
@@ -22,25 +22,26 @@ use crate::node::Node;
 const WRITES_MAX: usize = 64;
 /// So many bytes take as long as another write.
 const WRITE_BYTES: usize = 8 << 10;
-/// Longest wait of a publisher: well below that of one at another node for its answer.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// Longest wait at a place, as behind a worker that a script holds: well below that of another node for its answer.
+const PATIENCE: Duration = Duration::from_millis(400);
 
 /// The lines of all workers.
 pub struct Heralds(Box<[Herald]>);
 
 #[derive(Default)]
 struct Herald {
-    /// A listener stands here once for all that waits for it, so this is bounded by the clients and their batches.
+    /// A listener stands here once at most, and so does a batch.
     line: Mutex<VecDeque<Next>>,
     has_work: Notify,
 }
 
 enum Next {
     Listener(Arc<Client>),
-    Publisher(oneshot::Sender<()>),
+    /// It goes on when all lines have dropped this.
+    Publisher(Arc<oneshot::Sender<()>>),
 }
 
-/// A publisher's place in a line.
+/// A publisher's place in the lines.
 pub struct Place(oneshot::Receiver<()>);
 
 /// One message on its way to the listeners.
@@ -48,8 +49,7 @@ pub struct Fanout<'h> {
     heralds: &'h Heralds,
     /// What they have to write so far.
     writes: usize,
-    /// If it is for many, and others were not woken yet.
-    pub place: Option<Place>,
+    place: &'h mut Option<Place>,
 }
 
 impl Heralds {
@@ -59,10 +59,23 @@ impl Heralds {
         Self((0..workers.max(1)).map(|_| Herald::default()).collect())
     }
 
-    /// For a message of a publisher who can wait.
+    /// For a message of a publisher who can wait. It is given a `place` if the message is for many, and others are not
+    /// woken yet.
     #[must_use]
-    pub fn fanout(&self) -> Fanout<'_> {
-        Fanout { heralds: self, writes: 0, place: None }
+    pub fn fanout<'h>(&'h self, place: &'h mut Option<Place>) -> Fanout<'h> {
+        Fanout { heralds: self, writes: 0, place }
+    }
+
+    fn place(&self) -> Option<Place> {
+        let mut ends = None;
+        for mut line in self.0.iter().map(|herald| lock(&herald.line)).filter(|line| !line.is_empty()) {
+            let (sender, _) = ends.get_or_insert_with(|| {
+                let (sender, receiver) = oneshot::channel();
+                (Arc::new(sender), Place(receiver))
+            });
+            line.push_back(Next::Publisher(Arc::clone(sender)));
+        }
+        ends.map(|(_, place)| place)
     }
 }
 
@@ -71,12 +84,12 @@ impl Fanout<'_> {
     pub(super) fn note(&mut self, client: &Arc<Client>, bytes: usize, is_first: bool) {
         let before = self.writes;
         self.writes += writes(bytes);
-        if before < WRITES_MAX && self.writes >= WRITES_MAX {
-            self.place = self.heralds.0[worker_number()].place();
+        if before < WRITES_MAX && self.writes >= WRITES_MAX && self.place.is_none() {
+            *self.place = self.heralds.place();
         }
         if is_first && before < WRITES_MAX {
             client.wake();
-        } else if is_first {
+        } else if is_first && !client.set_in_line(true) {
             self.heralds.0[client.worker()].add(client);
         }
     }
@@ -91,15 +104,6 @@ impl Herald {
         line.push_back(Next::Listener(Arc::clone(client)));
     }
 
-    fn place(&self) -> Option<Place> {
-        let mut line = lock(&self.line);
-        (!line.is_empty()).then(|| {
-            let (sender, receiver) = oneshot::channel();
-            line.push_back(Next::Publisher(sender));
-            Place(receiver)
-        })
-    }
-
     /// False if nobody is left.
     fn wake_some(&self) -> bool {
         let (mut line, mut begun) = (lock(&self.line), 0);
@@ -109,9 +113,10 @@ impl Herald {
             match next {
                 Next::Listener(client) => {
                     begun += writes(client.outbox().map_or(0, |outbox| outbox.bytes()));
+                    client.set_in_line(false);
                     client.wake();
                 }
-                Next::Publisher(sender) => drop(sender.send(())),
+                Next::Publisher(sender) => drop(sender),
             }
         }
         !line.is_empty()
@@ -149,6 +154,8 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
 
+    use tokio::sync::oneshot::error::TryRecvError;
+
     use super::*;
     use crate::env::Tick;
     use crate::net::session::PortKind;
@@ -165,9 +172,10 @@ mod tests {
     }
 
     fn publish(heralds: &Heralds, clients: &[Arc<Client>], bytes: usize, is_first: bool) -> Option<Place> {
-        let mut fanout = heralds.fanout();
+        let mut place = None;
+        let mut fanout = heralds.fanout(&mut place);
         clients.iter().for_each(|client| fanout.note(client, bytes, is_first));
-        fanout.place
+        place
     }
 
     #[test]
@@ -180,16 +188,29 @@ mod tests {
     }
 
     #[test]
-    fn all_are_woken_in_their_turn_and_the_next_publisher_for_many_waits_for_that() {
-        let (heralds, clients) = (Heralds::new(1), clients(200));
+    fn all_are_woken_at_their_workers_and_the_next_publisher_for_many_waits_for_the_last() {
+        let (heralds, clients) = (Heralds::new(2), clients(200));
+        clients[100..].iter().for_each(|client| client.set_worker(1));
         assert!(publish(&heralds, &clients, 100, true).is_none());
         assert!(publish(&heralds, &clients[..10], 100, false).is_none(), "one for a few does not");
         let Place(mut second) = publish(&heralds, &clients, 100, false).expect("others stand in line");
         assert_eq!(woken(&clients), 64);
-        for (has_more, count) in [(true, 64), (true, 64), (false, 8)] {
-            assert!(second.try_recv().is_err());
-            assert_eq!((heralds.0[0].wake_some(), woken(&clients)), (has_more, count));
+        for (worker, has_more, count) in [(0, false, 36), (1, true, 64), (1, false, 36)] {
+            assert_eq!(second.try_recv(), Err(TryRecvError::Empty));
+            assert_eq!((heralds.0[worker].wake_some(), woken(&clients)), (has_more, count));
         }
-        assert!(second.try_recv().is_ok());
+        assert_eq!(second.try_recv(), Err(TryRecvError::Closed));
+    }
+
+    #[test]
+    fn a_listener_that_takes_its_messages_by_itself_stands_in_line_once() {
+        let (heralds, clients) = (Heralds::new(1), clients(100));
+        let listeners =
+            || lock(&heralds.0[0].line).iter().filter(|it| matches!(it, Next::Listener(_))).count();
+        for _ in 0..2 {
+            (0..3).for_each(|_| drop(publish(&heralds, &clients, 100, true)));
+            assert_eq!(listeners(), 36);
+            assert!(!heralds.0[0].wake_some());
+        }
     }
 }

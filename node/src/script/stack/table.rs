@@ -69,7 +69,7 @@ impl Table<'_> {
         stack.pop(read)
     }
 
-    /// Shows keys with their values, in the order of `pairs`, for as long as `read` says true. That changes no table.
+    /// Shows keys with their values, in the order of `pairs`, for as long as `read` says true. That must not change the table.
     ///
     /// # Errors
     /// See [`Self::has_metatable`].

@@ -55,8 +55,10 @@ fn values_of_all_kinds_come_back_whether_the_ceiling_is_lifted_or_not() {
 #[test]
 fn a_stack_without_room_and_a_ceiling_that_is_met_are_errors_that_a_script_catches() {
     let lua = with_copy(usize::MAX);
-    let script = "local many = {} for i = 1, 7000 do many[i] = i end return (pcall(copy, unpack(many)))";
-    assert!(!lua.load(script).eval::<bool>().unwrap());
+    let script =
+        "local many = {} for i = 1, 7000 do many[i] = i end return select(2, pcall(copy, unpack(many)))";
+    let caught = lua.load(script).eval::<mlua::Error>().unwrap();
+    assert_eq!(raise::read(&caught).0, raise::read(&mlua::Error::StackError).0);
     let grow = |stack: &Stack<'_>| {
         stack.push_table(0, 0)?;
         (1..).try_for_each(|number| stack.push(Item::Number(0.0)).and_then(|()| stack.set_item(number)))

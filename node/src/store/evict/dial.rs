@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use rand::SeedableRng;
 
 use super::hand::{Hand, Stint};
+use super::threshold::Threshold;
 use crate::env::random::Random;
 use crate::store::position::HashPosition;
 use crate::store::row::AT_ONCE;
@@ -29,6 +30,8 @@ pub struct Dial {
     idle: Vec<Box<Hand>>,
     /// Where hands were in partitions that they left before their end, outside of open stints.
     broken_off: BTreeMap<usize, HashPosition>,
+    /// Of all stints that have ended.
+    threshold: Threshold,
     random: Random,
 }
 
@@ -36,7 +39,14 @@ impl Dial {
     /// At the first partition.
     #[must_use]
     pub fn new(random: Random) -> Self {
-        Self { dealt: 0, open: Vec::new(), idle: Vec::new(), broken_off: BTreeMap::new(), random }
+        Self {
+            dealt: 0,
+            open: Vec::new(),
+            idle: Vec::new(),
+            broken_off: BTreeMap::new(),
+            threshold: Threshold::default(),
+            random,
+        }
     }
 
     /// Stints of a round through so many partitions.
@@ -74,7 +84,11 @@ impl Dial {
         let broken_off = self.broken_off.extract_if(partitions.clone(), |_, _| true).collect();
         let mut hand =
             self.idle.pop().unwrap_or_else(|| Box::new(Hand::new(Random::from_rng(&mut self.random))));
-        hand.begin(Stint { number, round: number / stints, partitions, broken_off });
+        if first == 0 {
+            self.threshold.fade();
+        }
+        hand.threshold.learn(&self.threshold);
+        hand.stint = Stint { number, round: number / stints, partitions, broken_off };
         self.open.push(number);
         self.dealt += 1;
         Some(hand)
@@ -85,6 +99,7 @@ impl Dial {
         if hand.partition().is_some() {
             return self.idle.push(hand);
         }
+        hand.threshold.tell(&mut self.threshold);
         self.open.retain(|&number| number != hand.stint.number);
         self.broken_off.extend(std::mem::take(&mut hand.stint.broken_off));
         self.idle.insert(self.idle.partition_point(|idle| idle.partition().is_none()), hand);

@@ -77,9 +77,7 @@ pub(super) struct Stint {
 pub struct Hand {
     pub(super) stint: Stint,
     at: HashPosition,
-    /// By which the threshold was found.
-    policy: Option<Policy>,
-    threshold: Threshold,
+    pub(super) threshold: Threshold,
     census: Census,
     /// The part of a key that should have gone from earlier segments.
     owed: f64,
@@ -99,7 +97,6 @@ impl Hand {
         Self {
             stint: Stint::default(),
             at: HashPosition::START,
-            policy: None,
             threshold: Threshold::default(),
             census: Census::default(),
             owed: 0.0,
@@ -108,12 +105,6 @@ impl Hand {
             report: Rope::new(),
             random,
         }
-    }
-
-    /// What it has seen counts less for each round since its last stint.
-    pub(super) fn begin(&mut self, stint: Stint) {
-        (self.stint.round..stint.round).take(u32::BITS as usize).for_each(|_| self.threshold.fade());
-        self.stint = stint;
     }
 
     /// The number of its last stint.
@@ -206,9 +197,7 @@ impl Hand {
 
     /// Ages the keys of a segment; those that may go become the candidates. With the `seed` of positions, uses are reported.
     fn judge(&mut self, segment: &mut Segment, wish: &Wish, seed: Option<u64>) -> Visit {
-        if self.policy.replace(wish.policy) != Some(wish.policy) {
-            self.threshold = Threshold::default();
-        }
+        self.threshold.follow(Some(wish.policy));
         // High ages take their steps in different rounds in different partitions.
         let turn = self.stint.round + self.stint.partitions.start;
         let (usual, now) = (self.census, seconds(wish.now_ms));

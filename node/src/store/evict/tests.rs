@@ -13,6 +13,8 @@ use crate::store::{Garbage, HashPosition, Keyspace, ValueRef};
 
 /// Keys that a cache holds.
 const ROOM: usize = 2000;
+/// Keys from this number on have one hash tag.
+const TAGGED: u64 = 0xABCD << 32;
 
 struct Cache {
     partitions: Vec<Keyspace>,
@@ -44,7 +46,8 @@ impl Cache {
     }
 
     fn keyspace(&mut self, key: &[u8]) -> &mut Keyspace {
-        let at = HashPosition::of(1, key).get() as usize % self.partitions.len();
+        let is_tagged = key.ends_with(&TAGGED.to_le_bytes()[4..]);
+        let at = if is_tagged { 0 } else { HashPosition::of(1, key).get() as usize % self.partitions.len() };
         &mut self.partitions[at]
     }
 
@@ -276,6 +279,20 @@ fn a_hand_that_has_to_leave_a_partition_again_and_again_still_comes_to_all_of_it
         !cache.with_hand(|hand, _| hand.resume()),
         "nothing is kept of a partition that was left for good"
     );
+}
+
+#[test]
+fn used_keys_of_a_large_hash_tag_stay_though_one_hand_sees_little_else() {
+    let mut cache = Cache { threads: 4, ..Cache::new(256, "allkeys-lru") };
+    let tagged = TAGGED..TAGGED + 1000;
+    tagged.clone().for_each(|number| cache.put(number, 500, None));
+    let hits: Vec<_> = (0..60)
+        .map(|turn| {
+            (0..100).for_each(|number| cache.put(100 * turn + number, 500, None));
+            tagged.clone().filter(|&number| cache.ask(number..number + 1) == 1).count()
+        })
+        .collect();
+    assert_eq!(hits[30..].iter().min(), Some(&1000), "{hits:?}");
 }
 
 #[test]

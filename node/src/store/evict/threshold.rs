@@ -3,6 +3,11 @@
 //! For: one order over all segments without a list of all keys: a histogram of what the hand has seen lately tells
 //! whether a key is among the coldest of the node.
 //! Not here: what makes a key cold (`evict`, `heat`).
+//!
+//! Each hand has one, and tells the common one of its `dial` what it has seen: by its own stint alone, the keys of a large
+//! hash tag would be compared only with each other.
+
+use super::Policy;
 
 /// A grade is the exponent of a coldness and three more bits: eight grades from one power of two to the next.
 const GRADE_SHIFT: u32 = f32::MANTISSA_DIGITS - 4;
@@ -23,8 +28,13 @@ impl Grade {
 /// A quantile of the keys that were seen lately.
 #[derive(Debug)]
 pub(super) struct Threshold {
+    /// By which they were judged.
+    policy: Option<Policy>,
     /// Keys, by grade.
     counts: Box<[u32; GRADES]>,
+    /// Those that it has noted and not told, if it `has_news`.
+    news: Box<[u32; GRADES]>,
+    has_news: bool,
     seen: u32,
     /// The grade of which some keys go, and which part of them.
     border: Grade,
@@ -35,17 +45,28 @@ pub(super) struct Threshold {
 
 impl Default for Threshold {
     fn default() -> Self {
-        Self { counts: Box::new([0; GRADES]), seen: 0, border: Grade(0), part: 0.0, colder: 0 }
+        let (counts, news) = (Box::new([0; GRADES]), Box::new([0; GRADES]));
+        Self { policy: None, counts, news, has_news: false, seen: 0, border: Grade(0), part: 0.0, colder: 0 }
     }
 }
 
 impl Threshold {
+    /// Forgets all if it was found by another policy.
+    #[inline]
+    pub fn follow(&mut self, policy: Option<Policy>) {
+        if self.policy != policy {
+            *self = Self { policy, ..Self::default() };
+        }
+    }
+
     /// Keys were seen that are so cold.
     #[inline]
     pub fn note(&mut self, keys: impl ExactSizeIterator<Item = f32>) {
         self.seen += keys.len() as u32;
+        self.has_news = true;
         for grade in keys.map(Grade::of) {
             self.counts[grade.0] += 1;
+            self.news[grade.0] += 1;
             self.colder += u32::from(grade > self.border);
         }
     }
@@ -80,9 +101,35 @@ impl Threshold {
         if grade == self.border { self.part } else { f64::from(grade > self.border) }
     }
 
+    /// Adds what it has noted since the last time to the `common` one.
+    pub fn tell(&mut self, common: &mut Self) {
+        if !std::mem::take(&mut self.has_news) {
+            return;
+        }
+        common.follow(self.policy);
+        common.counts.iter_mut().zip(&*self.news).for_each(|(count, new)| *count += new);
+        self.news.fill(0);
+        common.border = self.border;
+        common.sum();
+        while common.seen > SEEN_MAX {
+            common.fade();
+        }
+    }
+
+    /// Knows what the `common` one does, in place of what it has told.
+    pub fn learn(&mut self, common: &Self) {
+        self.counts.copy_from_slice(&*common.counts);
+        (self.policy, self.seen, self.border, self.colder) =
+            (common.policy, common.seen, common.border, common.colder);
+    }
+
     /// What was seen so far counts half.
     pub fn fade(&mut self) {
         self.counts.iter_mut().for_each(|count| *count /= 2);
+        self.sum();
+    }
+
+    fn sum(&mut self) {
         self.seen = self.counts.iter().sum();
         self.colder = self.counts[self.border.0 + 1..].iter().sum();
     }

@@ -45,7 +45,7 @@ pub(super) struct Evictor {
 /// What a thread does that gets no hand, since others make room.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum IfBusy {
-    /// It waits, about as long as a step takes.
+    /// It waits for the steps of others, as for a lock.
     Wait,
     /// It makes none.
     Leave,
@@ -56,8 +56,9 @@ struct Desk {
     dial: Dial,
     #[expect(clippy::vec_box, reason = "they are handed on")]
     effects: Vec<Box<Effects>>,
-    /// Hands that are lent, and threads that wait for one.
+    /// Hands that are lent.
     lent: usize,
+    /// Threads that wait for one.
     waiting: usize,
     /// The last step has found keys, and small ones.
     is_plenty: bool,
@@ -106,6 +107,13 @@ impl Desk {
     fn new() -> Self {
         let dial = Dial::new(random());
         Self { dial, effects: Vec::new(), lent: 0, waiting: 0, is_plenty: false, rounds: None, credit: 0 }
+    }
+
+    /// Takes credit for so many bytes at most; how many.
+    fn draw(&mut self, bytes: u64) -> u64 {
+        let drawn = self.credit.min(bytes);
+        self.credit -= drawn;
+        drawn
     }
 
     /// A hand for one of so many partitions; there always is one while no other is lent.
@@ -157,56 +165,69 @@ impl Evictor {
 
     /// Frees so many bytes, as far as one step does; how many of them it has.
     pub(super) fn pay(&self, node: &Node, policy: Policy, due: u64, if_busy: IfBusy) -> u64 {
-        let mut desk = lock(&self.desk);
-        let credit = desk.credit.min(due);
-        desk.credit -= credit;
-        if credit == due {
-            return due;
+        let (mut desk, mut step) = (lock(&self.desk), Step::default());
+        let mut owed = due - desk.draw(due);
+        while owed > 0 {
+            let before = step.freed;
+            step.wanted = before + owed;
+            desk = self.go_on(desk, node, policy, &mut step);
+            let paid = owed.min(step.freed - before);
+            (owed, desk.credit) = (owed - paid, CREDIT_MAX.min(desk.credit + step.freed - before - paid));
+            if step.is_over() || if_busy == IfBusy::Leave {
+                break;
+            }
+            desk = self.wait(desk);
+            // What the other one took may be enough for both.
+            owed -= desk.draw(owed);
         }
-        let (mut desk, freed) = self.step(desk, node, policy, due - credit, if_busy);
-        let paid = due.min(credit + freed);
-        desk.credit = CREDIT_MAX.min(desk.credit + credit + freed - paid);
-        paid
+        due - owed
     }
 
-    /// Evicts until `excess` bytes are free, for a bounded time; bytes that are.
+    /// Evicts until `excess` bytes are free, for a bounded time; bytes that are. If it has to wait for others it returns
+    /// then, since they may have made the room.
     pub(super) fn evict(&self, node: &Node, policy: Policy, excess: u64) -> u64 {
-        if excess == 0 { 0 } else { self.step(lock(&self.desk), node, policy, excess, IfBusy::Wait).1 }
+        let mut step = Step { wanted: excess, ..Step::default() };
+        let desk = self.go_on(lock(&self.desk), node, policy, &mut step);
+        if !step.is_over() {
+            drop(self.wait(desk));
+        }
+        step.freed
     }
 
-    fn step<'a>(
+    /// Until the step is over, or there is no hand for it.
+    fn go_on<'a>(
         &'a self,
         mut desk: MutexGuard<'a, Desk>,
         node: &Node,
         policy: Policy,
-        wanted: u64,
-        if_busy: IfBusy,
-    ) -> (MutexGuard<'a, Desk>, u64) {
-        let (mut step, partitions) = (Step { wanted, ..Step::default() }, node.store().len());
+        step: &mut Step,
+    ) -> MutexGuard<'a, Desk> {
+        let (wanted, partitions) = (step.wanted, node.store().len());
         let share = Rounds::share(desk.rounds.as_ref(), wanted, node.store().counted_bytes());
-        while !step.is_over() {
-            let Some(mut loan) = desk.lend(partitions) else {
-                if if_busy == IfBusy::Leave {
-                    break;
-                }
-                desk.waiting += 1;
-                desk = self.returned.wait(desk).unwrap_or_else(PoisonError::into_inner);
-                desk.waiting -= 1;
-                continue;
-            };
+        while !step.is_over()
+            && let Some(mut loan) = desk.lend(partitions)
+        {
             drop(desk);
             let (bytes_max, now_ms) = (wanted.max(CREDIT_MAX) as usize, node.clock().wall_ms());
-            self.work(node, &Wish { policy, share, bytes_max, now_ms }, &mut loan, &mut step);
+            self.work(node, &Wish { policy, share, bytes_max, now_ms }, &mut loan, step);
             desk = lock(&self.desk);
             desk.take_back(loan, partitions, wanted);
             if step.is_over() {
                 desk.is_plenty = step.has_found_plenty();
             }
-            if desk.waiting > 0 {
+            if desk.waiting > 0 && (desk.is_plenty || step.is_over()) {
                 self.returned.notify_all();
             }
         }
-        (desk, step.freed)
+        desk
+    }
+
+    /// Until a hand that is lent has come back.
+    fn wait<'a>(&self, mut desk: MutexGuard<'a, Desk>) -> MutexGuard<'a, Desk> {
+        desk.waiting += 1;
+        desk = self.returned.wait(desk).unwrap_or_else(PoisonError::into_inner);
+        desk.waiting -= 1;
+        desk
     }
 
     /// Visits segments until the step is over, or the hand's stint.

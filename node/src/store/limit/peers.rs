@@ -43,6 +43,7 @@ struct Peer {
 }
 
 struct Work {
+    /// One thread evicts for a peer at a time: what that has asked for is paid once.
     evictor: Evictor,
     /// The last that was said there when something was evicted.
     evicted_at: Acknowledged,
@@ -187,7 +188,7 @@ impl Peer {
             return if work.is_in_vain { Room::None(OUT_OF_MEMORY_THERE) } else { unpaid };
         }
         self.evict(node, policy, &mut work);
-        if is_pressing && work.evictor.pay(node, policy, bytes, IfBusy::Wait) == bytes {
+        if is_pressing && work.evictor.pay(node, policy, bytes, IfBusy::Leave) == bytes {
             Room::Enough
         } else {
             unpaid
@@ -197,7 +198,7 @@ impl Peer {
     /// One step for what it has asked; bytes that have gone.
     fn evict(&self, node: &Node, policy: Policy, work: &mut Work) -> u64 {
         let short = self.short.load(Relaxed);
-        let freed = work.evictor.pay(node, policy, short, IfBusy::Wait);
+        let freed = work.evictor.pay(node, policy, short, IfBusy::Leave);
         if freed > 0 {
             work.evicted_at = self.link.appended_last();
             // It may have said meanwhile that there is room.
