@@ -13,6 +13,7 @@ use korum_protocol::id::NodeId;
 use korum_protocol::map::PartitionId;
 
 use crate::node::Node;
+use crate::store::row::AT_ONCE;
 
 /// A partition is outsized with this part of a node's data, and so many times the usual size.
 const OUTSIZED_PART: usize = 64;
@@ -41,15 +42,19 @@ impl Shares {
     /// Takes the lock of each partition that the node has, unless it is the primary of all.
     pub(super) fn of(node: &Node) -> Self {
         let (view, me, mut shares) = (node.view(), node.id(), Self::default());
-        let rows = || view.table.rows.iter().enumerate().filter(|(_, row)| row.holders.contains(&me));
-        if rows().all(|(_, row)| row.primary == Some(me)) {
+        let rows = view.table.rows.iter().enumerate().filter(|(_, row)| row.holders.contains(&me));
+        let primaries: Vec<_> = rows.map(|(id, row)| (id as PartitionId, row.primary)).collect();
+        if primaries.iter().all(|(_, primary)| *primary == Some(me)) {
             return shares;
         }
         let (data, policy) = (node.store().counted_bytes() as usize, node.policy());
-        let outsized = (data / OUTSIZED_PART).max(OUTSIZED_TIMES * data / rows().count());
-        for (id, row) in rows() {
-            // Of what a slow command holds, as of others, little depends.
-            if let (Some(primary), Some(held)) = (row.primary, node.store().try_lock(id as PartitionId)) {
+        let outsized = (data / OUTSIZED_PART).max(OUTSIZED_TIMES * data / primaries.len());
+        for row in primaries.chunks(AT_ONCE) {
+            row.iter().for_each(|&(id, _)| node.store().fetch_whole(id));
+            for &(id, primary) in row {
+                // Of what a slow command holds, as of others, little depends.
+                let (Some(primary), Some(mut held)) = (primary, node.store().try_lock(id)) else { continue };
+                held.spare_the_count();
                 let bytes = held.keyspace.memory_bytes();
                 let kept = policy.filter(|_| bytes > outsized).map_or(0.0, |it| it.kept_part(&held.keyspace));
                 shares.add(primary, bytes, kept);
