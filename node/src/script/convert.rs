@@ -262,17 +262,7 @@ fn write_field(
         (Item::String(text), "err") => reply.error_bytes(text),
         (Item::String(text), "ok") => reply.simple(&String::from_utf8_lossy(text)),
         (Item::Number(number), "double") => reply.double(&general(number, 17)),
-        (Item::Table(map), "map") => {
-            reply.map(count_pairs(map)?);
-            map.each(|key, value| {
-                write(key, form, reply, depth)?;
-                write(value, form, reply, depth).map(|()| true)
-            })?;
-        }
-        (Item::Table(set), "set") => {
-            reply.set(count_pairs(set)?);
-            set.each(|member, _| write(member, form, reply, depth).map(|()| true))?;
-        }
+        (Item::Table(table), "map" | "set") => write_pairs(table, name == "map", form, reply, depth)?,
         (Item::String(digits), "big_number") => reply.big_number(&String::from_utf8_lossy(digits)),
         (Item::Table(parts), "verbatim_string") => {
             return parts.field(Item::String(b"format"), |format| {
@@ -287,17 +277,42 @@ fn write_field(
 fn write_verbatim(format: Item<'_>, text: Item<'_>, reply: &mut ReplyWriter<'_>) -> bool {
     let (Item::String(format), Item::String(text)) = (format, text) else { return false };
     let letters = String::from_utf8_lossy(format);
-    reply.verbatim(&format!("{:<3}", &letters[..letters.floor_char_boundary(3)]), text);
+    let letters = &letters[..letters.floor_char_boundary(3)];
+    reply.verbatim(&[letters, &"   "[letters.len()..]].concat(), text);
     true
 }
 
-fn count_pairs(table: Table<'_>) -> mlua::Result<usize> {
-    let mut count = 0;
-    let counted = table.each(|_, _| {
+/// Writes a table as a map, or its keys as a set.
+fn write_pairs(
+    table: Table<'_>,
+    is_map: bool,
+    form: &mut Form<'_>,
+    reply: &mut ReplyWriter<'_>,
+    depth: usize,
+) -> Result<(), Ended> {
+    let (start, mut count) = (reply.mark(), 0);
+    table.each(|_, _| {
         count += 1;
-        Ok(true)
-    });
-    counted.map(|()| count)
+        Ok::<_, Ended>(true)
+    })?;
+    loop {
+        let announced = std::mem::take(&mut count);
+        if is_map {
+            reply.map(announced)
+        } else {
+            reply.set(announced)
+        }
+        table.each(|key, value| {
+            count += 1;
+            write(key, form, reply, depth)?;
+            if is_map { write(value, form, reply, depth) } else { Ok(()) }.map(|()| true)
+        })?;
+        if count == announced {
+            return Ok(());
+        }
+        // It is weak, and garbage was collected meanwhile.
+        reply.take_back(start);
+    }
 }
 
 /// The number of the item that this is the key of, unless it is that of another field.

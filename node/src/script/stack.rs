@@ -17,6 +17,7 @@
 
 #![expect(unsafe_code, reason = "Lua's interface is one of C")]
 
+mod item;
 mod table;
 
 use std::cell::Cell;
@@ -25,6 +26,7 @@ use std::ffi::c_int;
 use mlua::state::RawLua;
 use mlua::{Error, FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Value, ffi};
 
+pub use self::item::Item;
 pub use self::table::{Table, appending};
 use super::ceiling::{self, VALUE_BYTES};
 use super::{collector, raise};
@@ -47,27 +49,6 @@ pub struct Stack<'l> {
     end: Cell<c_int>,
 }
 
-/// A value that is read, or is to be made.
-#[derive(Clone, Copy)]
-pub enum Item<'s> {
-    /// `nil`.
-    Nil,
-    /// `cjson.null`.
-    Null,
-    /// `true` or `false`.
-    Boolean(bool),
-    /// Lua 5.1 has one kind of them.
-    Number(f64),
-    /// Any bytes.
-    String(&'s [u8]),
-    /// It is read without regard to its metatable.
-    Table(Table<'s>),
-    /// Of Lua or of the host.
-    Function(Place<'s>),
-    /// Of the type with this name.
-    Other(Place<'s>, &'static str),
-}
-
 /// Where a value stands.
 #[derive(Clone, Copy)]
 pub struct Place<'s> {
@@ -86,12 +67,25 @@ pub fn function(
     lua: &Lua,
     work: impl Fn(&Stack<'_>) -> mlua::Result<()> + 'static,
 ) -> mlua::Result<Function> {
-    lua.create_function(move |lua, Count(count)| {
-        collector::in_host(lua, || {
-            lua.exec_raw_lua(|raw| {
-                let stack = Stack::new(lua, raw, count);
-                work(&stack).map(|()| Count(stack.top.get() - stack.floor.get()))
-            })
+    lua.create_function(move |lua, Count(count)| enter(lua, count, 0, &work))
+}
+
+/// A call with so many arguments. With items that are `kept` in the function's environment, `work` gets those instead.
+#[inline]
+fn enter(
+    lua: &Lua,
+    count: c_int,
+    kept: c_int,
+    work: &impl Fn(&Stack<'_>) -> mlua::Result<()>,
+) -> mlua::Result<Count> {
+    collector::in_host(lua, || {
+        lua.exec_raw_lua(|raw| {
+            for number in 1..kept + 1 {
+                // SAFETY: a function has a table for its environment, and room for the few that are kept.
+                unsafe { ffi::lua_rawgeti_(raw.state(), ffi::LUA_ENVIRONINDEX, number) };
+            }
+            let stack = Stack::new(lua, raw, if kept > 0 { kept } else { count }, count + ffi::LUA_MINSTACK);
+            work(&stack).map(|()| Count(stack.top.get() - stack.floor.get()))
         })
     })
 }
@@ -109,7 +103,7 @@ pub fn open<R>(lua: &Lua, work: impl FnOnce(&Stack<'_>) -> R) -> R {
             assert_eq!(ffi::lua_getstack(state, 0, &mut std::mem::zeroed()), 0, "no function runs");
             ffi::lua_pushnil(state);
         }
-        let stack = Stack::new(lua, raw, 0);
+        let stack = Stack::new(lua, raw, 0, ffi::LUA_MINSTACK);
         let outcome = work(&stack);
         stack.cut(0);
         outcome
@@ -117,12 +111,12 @@ pub fn open<R>(lua: &Lua, work: impl FnOnce(&Stack<'_>) -> R) -> R {
 }
 
 impl<'l> Stack<'l> {
-    /// With so many arguments at its top.
-    fn new(lua: &'l Lua, raw: &'l RawLua, count: c_int) -> Self {
+    /// With so many arguments at its top, and so many places.
+    fn new(lua: &'l Lua, raw: &'l RawLua, count: c_int, end: c_int) -> Self {
         let state = raw.state();
         // SAFETY: it is the state that runs.
         let top = unsafe { ffi::lua_gettop(state) };
-        let (floor, end) = (Cell::new(top), Cell::new(count + ffi::LUA_MINSTACK));
+        let (floor, end) = (Cell::new(top), Cell::new(end));
         Self { lua, raw, state, before: top - count, count, floor, top: Cell::new(top), end }
     }
 
@@ -212,6 +206,28 @@ impl<'l> Stack<'l> {
         self.reserve()?;
         // SAFETY: there is room.
         unsafe { self.raw.push_value(value) }.inspect(|()| self.moved(1))
+    }
+
+    /// Pushes a [`function`] whose arguments are always these two. Lua keeps them: mlua can hold only some thousand values,
+    /// also of functions that are garbage.
+    ///
+    /// # Errors
+    /// See [`Self::push`].
+    pub fn push_closure(
+        &self,
+        kept: [Item<'_>; 2],
+        work: impl Fn(&Stack<'_>) -> mlua::Result<()> + 'static,
+    ) -> mlua::Result<()> {
+        let closure = self.lua.create_function(move |lua, Count(count)| enter(lua, count, 2, &work))?;
+        self.push_held(&Value::Function(closure))?;
+        self.push_table(kept.len(), 0)?;
+        (1..)
+            .zip(kept)
+            .try_for_each(|(number, item)| self.push(item).and_then(|()| self.set_item(number)))?;
+        // SAFETY: the table is the last value, and the function stands before it.
+        unsafe { ffi::lua_setfenv(self.state, -2) };
+        self.moved(-1);
+        Ok(())
     }
 
     /// Takes the last value, and makes it an item of the table before it, counted from 1.
@@ -405,23 +421,6 @@ impl<'l> Stack<'l> {
         // SAFETY: it is not behind the last value.
         unsafe { ffi::lua_settop(self.state, top) };
         self.top.set(top);
-    }
-}
-
-impl Item<'_> {
-    /// The name of its type, as errors tell it.
-    #[must_use]
-    pub fn type_name(self) -> &'static str {
-        match self {
-            Self::Nil => "nil",
-            Self::Null => "userdata",
-            Self::Boolean(_) => "boolean",
-            Self::Number(_) => "number",
-            Self::String(_) => "string",
-            Self::Table(_) => "table",
-            Self::Function(_) => "function",
-            Self::Other(_, name) => name,
-        }
     }
 }
 

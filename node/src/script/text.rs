@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use mlua::{Function, Lua, Table, Value};
 
-use super::ceiling::{self, MEMORY_MAX};
+use super::ceiling::MEMORY_MAX;
 use super::format::general;
 use super::invoke::{room_for, room_for_text};
 use super::pattern::{Capture, Length, Matcher, Problem};
@@ -164,17 +164,16 @@ fn search(stack: &Stack<'_>, watch: &Watch, is_find: bool) -> mlua::Result<()> {
 
 /// `string.gmatch(text, pattern)`
 fn gmatch(stack: &Stack<'_>, watch: &Rc<Watch>) -> mlua::Result<()> {
-    let held = |number| ceiling::string(stack.lua, &arguments::text(stack, number)?);
-    let (text, pattern, watch, next) = (held(1)?, held(2)?, Rc::clone(watch), Cell::new(0));
-    let finder = stack::function(stack.lua, move |stack| {
-        let (text, pattern, stop) = (text.as_bytes(), pattern.as_bytes(), Cell::new(None));
+    let (text, pattern) = (arguments::text(stack, 1)?, arguments::text(stack, 2)?);
+    let (watch, next) = (Rc::clone(watch), Cell::new(0));
+    stack.push_closure([Item::String(&text), Item::String(&pattern)], move |stack| {
+        let (text, pattern, stop) = (arguments::text(stack, 1)?, arguments::text(stack, 2)?, Cell::new(None));
         let mut matcher = matcher(stack.lua, &watch, &text, &pattern, &stop);
         let found = matcher.find(next.get(), false).map_err(|problem| error_of(stack.lua, problem, &stop))?;
         let Some((start, end)) = found else { return Ok(()) };
         next.set(end + usize::from(end == start));
         push_captures(stack, &text, &matcher, (start, end), true).map(drop)
-    })?;
-    stack.push_held(&Value::Function(finder))
+    })
 }
 
 /// `string.gsub(text, pattern, replacement, most)`

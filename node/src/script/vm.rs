@@ -403,11 +403,16 @@ impl Vm {
     fn reply(&self, stack: &Stack<'_>, call: &mut Call<'_>) -> mlua::Result<()> {
         let mut goes_on = || self.watch.look(&self.lua).is_ok();
         let (is_resp3, longest) = (self.watch.is_resp3(), call.allowance.longest());
-        // It makes nothing but the names of the fields that it looks for.
-        make(&self.lua, 0, || {
+        let write = || {
             stack.pop(|value| convert::reply(value, is_resp3, longest, &mut goes_on, &mut call.reply));
             Ok(())
-        })
+        };
+        // It makes nothing but the names of the fields that it looks for, and may do so in a full interpreter too.
+        if self.lua.used_memory() < MEMORY_MAX / 2 {
+            return make(&self.lua, 0, write);
+        }
+        let written = ceiling::set(&self.lua, 2 * MEMORY_MAX).and_then(|()| make(&self.lua, 0, write));
+        ceiling::set(&self.lua, MEMORY_MAX).and(written)
     }
 }
 

@@ -57,6 +57,51 @@ fn a_script_that_takes_too_much_is_refused() {
 }
 
 #[test]
+fn a_full_interpreter_still_answers() {
+    let mut room = Room::new();
+    room.scripts.set_time_limit(Duration::from_millis(20_000));
+    let fill = "local held, n = {}, 0 for i = 1, 3000 do held[i] = false end local out = {1, held = held} \
+                for _, size in ipairs({2^22, 2^18, 2^14}) do \
+                  pcall(function() while true do held[n + 1] = ('x'):rep(size + n) n = n + 1 end end) \
+                end \
+                pcall(pcall, function() while true do out.last = {out.last} end end) return out";
+    assert_eq!(room.run(fill), "*1|:1|");
+}
+
+#[test]
+fn searches_that_are_garbage_do_not_use_the_interpreter_up() {
+    let mut room = Room::new();
+    room.scripts.set_time_limit(Duration::from_millis(20_000));
+    // With so much held, no collection comes for a long time.
+    let words = "local held, n = ('x'):rep(4e6), 0 \
+                 for i = 1, 10000 do for word in ('a b'):gmatch('%a') do n = n + #word end end return n";
+    room.expect(&[(words, ":20000|"), ("return 1", ":1|")]);
+}
+
+#[test]
+fn a_weak_map_has_as_many_pairs_as_it_says_whenever_garbage_is_collected() {
+    let mut room = Room::new();
+    // The next collection is due so many bytes behind the end of the script.
+    let weak = "local weak, held = setmetatable({}, {__mode = 'v'}), {} local out, list = {map = weak}, false \
+                for i = 1, 50 do held[i] = {} weak[i] = held[i] end collectgarbage() \
+                local goal = collectgarbage('count') * 2048 - ARGV[1] \
+                while collectgarbage('count') * 1024 < goal do list = {list} end \
+                for i = 1, 50 do held[i] = nil end return out";
+    for bytes in (0..2500).step_by(10) {
+        let answer = room.run_as(weak, &["{k}", &bytes.to_string()], false);
+        let (count, items) = answer.split_once('|').expect("a header");
+        assert_eq!(count, format!("*{}", items.matches('|').count()), "{bytes}");
+    }
+}
+
+#[test]
+fn the_format_of_a_verbatim_reply_has_three_bytes_whatever_it_is() {
+    let mut room = Room { version: korum_protocol::resp::ProtocolVersion::Resp3, ..Room::new() };
+    let reply = |format| format!("return {{verbatim_string = {{format = '{format}', string = 'hi'}}}}");
+    room.expect(&[(&reply("ä"), "=6|ä :hi|"), (&reply("ääk"), "=6|ä :hi|"), (&reply("text"), "=6|tex:hi|")]);
+}
+
+#[test]
 fn no_single_call_outlasts_the_limit() {
     let mut room = Room::new();
     room.scripts.set_time_limit(Duration::from_millis(60));
