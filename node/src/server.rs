@@ -1,13 +1,14 @@
 //! A node from start to end: opens everything in order, runs until it is told to stop, leaves.
 //!
 //! For: which task runs on which thread, and in what order things start and stop.
-//! Not here: what the tasks do, what is opened (`open`), taking leave (`stop`).
+//! Not here: what the tasks do, what is opened (`open`) and taken up (`recall`), taking leave (`stop`).
 
 mod open;
+mod recall;
 mod stop;
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use korum_protocol::id::Incarnation;
@@ -16,11 +17,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::open::{listen, open_door, open_tls, options, raise_descriptor_limit, refuse_strangers};
+use self::recall::recalling;
 use self::stop::{Signals, Stop, close_clients, hand_over, take_part, until_stopped};
 use crate::admin::service;
 use crate::admin::stats::Counter;
 use crate::cluster::liveness::Why;
-use crate::cluster::{Callbacks, Cluster, Legacy, Recall, StartError};
+use crate::cluster::{Callbacks, Cluster, StartError};
 use crate::config::Config;
 use crate::dispatch::blocking::tend;
 use crate::dispatch::{copy_reads, functions, track};
@@ -37,10 +39,9 @@ use crate::net::{crew, forward};
 use crate::node::Node;
 use crate::rebalance::execute;
 use crate::replication::follow;
+use crate::saved;
 use crate::saved::copies::SaveError;
-use crate::saved::{self, Recalled};
-use crate::store::keyspace::seconds;
-use crate::store::{Store, expire, gather, limit, reclaim};
+use crate::store::{expire, gather, limit, reclaim};
 
 /// Accepted data connections that may wait until the node is ready to serve them.
 const ACCEPTED_MAX: usize = 1024;
@@ -267,22 +268,6 @@ async fn live(
     }
     executor.stop();
     outcome
-}
-
-/// Where the copies of the last run come to lie, and what finds them.
-fn recalling(config: &Config, clock: &Clock) -> (Arc<Mutex<Option<Store>>>, Recall) {
-    let recalled = Arc::new(Mutex::new(None));
-    let (slot, clock) = (Arc::clone(&recalled), clock.clone());
-    let (dir, backlog_bytes) = (config.storage.dir.clone(), config.limits.backlog_bytes());
-    let recall = move |node, run| {
-        let second = seconds(clock.wall_ms());
-        let Some(Recalled { author, store }) = saved::recall(&dir, node, run, backlog_bytes, second)? else {
-            return Ok(None);
-        };
-        *lock(&slot) = Some(store);
-        Ok(Some(Legacy { run: author.run, seen: author.epoch }))
-    };
-    (recalled, Arc::new(recall))
 }
 
 /// Rates are of the last second; and clients are looked for that do not read what they listen to, or are silent.

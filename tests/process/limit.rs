@@ -3,7 +3,8 @@
 //! Next: `copies`, where several nodes have a say; `brim`, with values of a large part of the limit; `scratch`, with
 //! writes that copy them; `leeway`, with those that make them; `promise`, where a replica has less room for them than its primary; `joining`, where a new
 //! node has less room than its share takes; `fairness`, where no write is the cause;
-//! `uses`, where another node goes on evicting; `crowd`, with very many connections; `gaps`, with what is left of many values.
+//! `uses`, where another node goes on evicting; `crowd`, with very many connections; `gaps`, with what is left of many values;
+//! `start`, with more saved data than fits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -22,6 +23,7 @@ mod joining;
 mod leeway;
 mod promise;
 mod scratch;
+mod start;
 mod uses;
 
 const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";

@@ -60,7 +60,9 @@ fn a_node_that_starts_with_more_than_its_limit_evicts_though_nobody_writes() {
     assert!(cluster.terminate(0));
     cluster.launch_again(0, false);
     cluster.wait_ready(PATIENCE);
-    wait::so("most keys are evicted", || cluster.client(0).figure("evicted_keys") > KEYS as u64 / 2);
+    wait::so("most keys are gone", || {
+        cluster.client(0).call("DBSIZE").expect("DBSIZE").integer() < Some(KEYS as i64 / 2)
+    });
 }
 
 #[test]

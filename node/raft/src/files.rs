@@ -52,11 +52,7 @@ impl Directory {
     pub fn open_log(&self) -> io::Result<(Log, LogFile)> {
         let path = self.0.join(LOG);
         let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path)?;
-        if file.metadata()?.len() > LOG_BYTES_MAX {
-            return Err(self.invalid(LOG, "it is longer than any log of this program"));
-        }
-        let mut bytes = vec![];
-        file.read_to_end(&mut bytes)?;
+        let bytes = self.log_bytes(&mut file)?;
         let (log, file, cut) = LogFile::recover(file, &bytes)?;
         if let Some(cut) = cut {
             let (path, dropped) = (path.display(), cut.dropped);
@@ -70,6 +66,21 @@ impl Directory {
         }
         self.sync()?;
         Ok((log, file))
+    }
+
+    /// The log as far as it is whole; the file stays as it is.
+    pub fn read_log(&self) -> io::Result<Log> {
+        let (log, ..) = Log::replay(&self.log_bytes(&mut File::open(self.0.join(LOG))?)?);
+        Ok(log)
+    }
+
+    fn log_bytes(&self, file: &mut File) -> io::Result<Vec<u8>> {
+        if file.metadata()?.len() > LOG_BYTES_MAX {
+            return Err(self.invalid(LOG, "it is longer than any log of this program"));
+        }
+        let mut bytes = vec![];
+        file.read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 
     /// A log of these records beside the present one; durable on return.

@@ -2,7 +2,7 @@
 //!
 //! For: proposing changes, and hearing of every one that was agreed.
 //! Not here: when to propose what (`membership`, `liveness`, `rebalance`).
-//! Next: `consensus` is the facade; `start` puts the parts together; then openraft's seams:
+//! Next: `consensus` is the facade; `start` puts the parts together; `last_agreed` only reads them; then openraft's seams:
 //! `log_store` (`journal`, `record`, `writer`, `log_file`, `vote_file`, `whole_files`, `in_turn`, `files`), `state_machine` (`snapshot`), `network` (`message`).
 
 use std::collections::BTreeSet;
@@ -17,6 +17,7 @@ mod consensus;
 mod files;
 mod in_turn;
 mod journal;
+mod last_agreed;
 mod log_file;
 mod log_store;
 mod matched;
@@ -39,6 +40,7 @@ mod writer;
 mod tests;
 
 pub use consensus::Consensus;
+pub use last_agreed::last_agreed;
 
 /// A filter directive for the process's log: openraft reports every ordinary timeout as an error.
 /// What matters of it is logged by this room.

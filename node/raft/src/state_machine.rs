@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use korum_protocol::id::Epoch;
-use korum_protocol::map::View;
+use korum_protocol::map::{MapChange, Refusal, View};
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use tokio::sync::watch;
@@ -71,10 +71,7 @@ impl StateMachine {
             }
             EntryPayload::Normal(change) => {
                 let before = self.views.borrow().clone();
-                let next = Arc::new(match &before {
-                    None => View::create(&change)?,
-                    Some(view) => view.apply(&change)?,
-                });
+                let next = Arc::new(changed(before.as_deref(), &change)?);
                 let epoch = next.map.epoch;
                 #[cfg(feature = "sim")]
                 super::simulated::applied(before, change, Arc::clone(&next));
@@ -83,6 +80,11 @@ impl StateMachine {
             }
         }
     }
+}
+
+/// The map behind a change; before the first one there is none.
+pub fn changed(view: Option<&View>, change: &MapChange) -> Result<View, Refusal> {
+    view.map_or_else(|| View::create(change), |view| view.apply(change))
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

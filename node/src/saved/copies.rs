@@ -1,7 +1,7 @@
 //! The copies of a node as records, and back.
 //!
 //! For: writing them a partition at a time, and reading them into a store; no clock, no files.
-//! Not here: whether they are of any use now (`saved`, the map, and comparing).
+//! Not here: whether they are of any use now (`saved`, the map, and comparing), what is left out of too many (`room`).
 //!
 //! A partition is written as its primary would stream it to another node: chunks in hash order, and large collections in
 //! parts before the chunk that names them. Behind them stand the path and the backlog of the copy.
@@ -22,6 +22,7 @@ use korum_protocol::placement::slot::SLOTS;
 use korum_protocol::records::{RecordError, RecordReader, RecordWriter};
 use korum_protocol::rope::Rope;
 
+use super::room::{Room, Thinning};
 use crate::replication::effect::EffectError;
 use crate::replication::message::{self, Body, Malformed, Message};
 use crate::store::parts::Budget;
@@ -61,6 +62,8 @@ pub struct Volume {
     pub keys: usize,
     /// Bytes of their chunks.
     pub bytes: u64,
+    /// Further keys, for which there was no room.
+    pub left_out: usize,
 }
 
 /// Why copies are not saved.
@@ -233,16 +236,15 @@ impl<R: Read> Reading<R> {
         &self.author
     }
 
-    /// Puts all copies into an empty store with the author's seed and number of partitions. Keys count as used at
-    /// `second`.
+    /// Puts the copies into an empty store with the author's seed and number of partitions: all, or as much as there is
+    /// `room` for. Keys count as used at `second`.
     ///
     /// # Errors
     /// When anything is damaged or missing; then what the store holds is of no use.
-    pub fn load(mut self, store: &Store, second: u32) -> Result<Volume, ReadError> {
-        let (mut volume, mut garbage) = (Volume::default(), Garbage::default());
-        // The partition whose content is being read, and how far it was.
-        let mut open: Option<(PartitionId, HashPosition)> = None;
-        let mut is_read = vec![false; store.len()];
+    pub fn load(mut self, store: &Store, second: u32, room: Option<Room>) -> Result<Volume, ReadError> {
+        let (is_read, thinning) = (vec![false; store.len()], Thinning::new(room));
+        let mut loading = Loading { store, second, open: None, is_read, thinning };
+        let mut volume = Volume::default();
         while let Some((kind, body)) = self.records.read()? {
             let body = Bytes::from(body);
             let mut input = &body[..];
@@ -250,44 +252,12 @@ impl<R: Read> Reading<R> {
                 CONTENT => {
                     let source =
                         if body.len() > PIECE_BYTES { Source::of(body.clone()) } else { Source::none() };
-                    let message = message::decode(&mut input)?;
-                    let id = message.partition;
-                    if usize::from(id) >= store.len() {
-                        return Err(ReadError::Malformed);
-                    }
-                    let mut partition = store.lock(id);
-                    let (of, at) = *open.get_or_insert((id, HashPosition::START));
-                    if of != id || is_read[usize::from(id)] {
-                        return Err(ReadError::Malformed);
-                    }
-                    partition.keyspace.tick(second);
-                    match message.body {
-                        Body::Part { begins, bytes } => {
-                            partition.keyspace.apply_part(begins, bytes, &source, &mut garbage)?;
-                        }
-                        Body::Chunk { from, to, services, bytes } if from == at.get() && to > from => {
-                            let range = HashRange { from: at, until: HashPosition::new(to) };
-                            partition.keyspace.apply_chunk(range, &services, bytes, &source, &mut garbage)?;
-                            open = Some((id, range.until));
-                        }
-                        _ => return Err(ReadError::Malformed),
-                    }
+                    loading.take_content(message::decode(&mut input)?, &source)?;
                     volume.bytes += body.len() as u64;
                 }
                 COPY => {
-                    let id = input.try_get_u16().map_err(|_| ReadError::Malformed)?;
-                    let path = message::take_path(&mut input)?;
-                    let backlog = message::take_places(&mut input, usize::MAX)?;
-                    if open.take() != Some((id, HashPosition::END)) {
-                        return Err(ReadError::Malformed);
-                    }
-                    is_read[usize::from(id)] = true;
-                    let mut partition = store.lock(id);
-                    if !path.is_empty() {
-                        partition.history.resume(&path, &backlog);
-                    }
+                    loading.take_copy(&mut input)?;
                     volume.partitions += 1;
-                    volume.keys += partition.keyspace.len();
                 }
                 _ => return Err(ReadError::Malformed),
             }
@@ -295,7 +265,62 @@ impl<R: Read> Reading<R> {
                 return Err(ReadError::Malformed);
             }
         }
-        if open.is_some() { Err(ReadError::Malformed) } else { Ok(volume) }
+        if loading.open.is_some() {
+            return Err(ReadError::Malformed);
+        }
+        store.for_each(|_, partition| volume.keys += partition.keyspace.len());
+        Ok(Volume { left_out: loading.thinning.keys(), ..volume })
+    }
+}
+
+/// A store into which records are read.
+struct Loading<'s> {
+    store: &'s Store,
+    second: u32,
+    /// The partition whose content is being read, and how far it was.
+    open: Option<(PartitionId, HashPosition)>,
+    is_read: Vec<bool>,
+    thinning: Thinning,
+}
+
+impl Loading<'_> {
+    fn take_content(&mut self, message: Message<&[u8]>, source: &Source) -> Result<(), ReadError> {
+        let (store, id, garbage) = (self.store, message.partition, &mut Garbage::default());
+        let (of, at) = *self.open.get_or_insert((id, HashPosition::START));
+        if of != id || self.is_read.get(usize::from(id)) != Some(&false) {
+            return Err(ReadError::Malformed);
+        }
+        store.lock(id).keyspace.tick(self.second);
+        match message.body {
+            Body::Part { .. } if self.thinning.is_skipping() => {}
+            Body::Part { begins, bytes } => {
+                store.lock(id).keyspace.apply_part(begins, bytes, source, garbage)?;
+                self.thinning.note_part(store, id);
+            }
+            Body::Chunk { from, to, services, bytes } if from == at.get() && to > from => {
+                let range = HashRange { from: at, until: HashPosition::new(to) };
+                let bytes = if self.thinning.is_skipping() { &[] } else { bytes };
+                store.lock(id).keyspace.apply_chunk(range, &services, bytes, source, garbage)?;
+                self.thinning.note_chunk(store, id, range);
+                self.open = Some((id, range.until));
+            }
+            _ => return Err(ReadError::Malformed),
+        }
+        Ok(())
+    }
+
+    fn take_copy(&mut self, input: &mut &[u8]) -> Result<(), ReadError> {
+        let id = input.try_get_u16().map_err(|_| ReadError::Malformed)?;
+        let path = message::take_path(input)?;
+        let backlog = message::take_places(input, usize::MAX)?;
+        if self.open.take() != Some((id, HashPosition::END)) {
+            return Err(ReadError::Malformed);
+        }
+        self.is_read[usize::from(id)] = true;
+        if !path.is_empty() && !self.thinning.has_thinned(id) {
+            self.store.lock(id).history.resume(&path, &backlog);
+        }
+        Ok(())
     }
 }
 
@@ -306,5 +331,5 @@ impl<R: Read> Reading<R> {
 pub fn check(bytes: &[u8]) -> Result<Volume, ReadError> {
     let reading = Reading::begin(bytes)?;
     let store = Store::new(reading.author.partitions, reading.author.seed, 0);
-    reading.load(&store, 0)
+    reading.load(&store, 0, None)
 }

@@ -3,12 +3,13 @@
 //! For: a node that was restarted to catch up with what it has missed, instead of copying everything anew.
 //! Not here: what the copies lack (`replication::history` compares them as ever), whether what this node held may stay
 //! (`MapChange::Resume`: the map decides).
-//! Next: `copies` is the file's content, and pure; this file opens, names and removes.
+//! Next: `copies` is the file's content, `room` how much of it is taken up, and both are pure; this file opens, names and removes.
 //!
 //! A file is used once. It is gone, durably, before the run that has read it serves anything, so that is never followed by
 //! anything older. One that is damaged or of another node counts for nothing.
 
 pub mod copies;
+pub mod room;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write};
@@ -23,6 +24,7 @@ use crate::executor::{blocking, lock};
 use crate::node::Node;
 use crate::store::Store;
 use copies::{Author, ReadError, Reading, SaveError, Volume};
+use room::Room;
 
 /// The file, in the data directory.
 const FILE: &str = "copies";
@@ -83,7 +85,7 @@ fn save_once(node: &Node, prepare: impl FnOnce(), undo: impl FnOnce()) -> Result
     }
     prepare();
     // While nobody else saves: what they have prepared must stand.
-    let Volume { partitions, keys, bytes } = save(node).inspect_err(|_| undo())?;
+    let Volume { partitions, keys, bytes, .. } = save(node).inspect_err(|_| undo())?;
     let took = node.clock().now().since(begin);
     tracing::info!(partitions, keys, bytes, ?took, "saved the copies for the next start");
     *left = Some(version);
@@ -139,6 +141,17 @@ fn free_bytes(dir: &Path) -> io::Result<u64> {
     Ok(room.f_bavail.saturating_mul(room.f_frsize))
 }
 
+/// What the store of a new run is like.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Terms {
+    /// Bytes of all backlogs together.
+    pub backlog_bytes: usize,
+    /// Now, in Unix seconds.
+    pub second: u32,
+    /// `None`: no key may be left out.
+    pub room: Option<Room>,
+}
+
 /// What a run finds.
 pub struct Recalled {
     /// Who left it.
@@ -161,8 +174,8 @@ enum Unused {
 }
 
 /// Takes up what the run before `run` of `node` has left in its data directory, if anything. What is of use stays there
-/// until [`forget`], so that a start that fails loses nothing; all else is removed. `second` is now, in Unix seconds.
-/// Blocks on the disk.
+/// until [`forget`], so that a start that fails loses nothing; all else is removed. The `terms` are asked for if there is
+/// something to read. Blocks on the disk.
 ///
 /// # Errors
 /// When the file cannot be opened or read: it may be all that there is, so whoever looks after the node has to decide.
@@ -170,8 +183,7 @@ pub fn recall(
     dir: &Path,
     node: NodeId,
     run: Incarnation,
-    backlog_bytes: usize,
-    second: u32,
+    terms: impl FnOnce() -> Terms,
 ) -> io::Result<Option<Recalled>> {
     let _ = fs::remove_file(dir.join(UNFINISHED));
     let (path, attempts) = (dir.join(FILE), dir.join(ATTEMPTS));
@@ -183,7 +195,7 @@ pub fn recall(
         }
         Ok(file) => {
             OpenOptions::new().create(true).append(true).open(&attempts)?.write_all(b".")?;
-            read(file, node, run, backlog_bytes, second)
+            read(file, node, run, terms())
         }
     };
     match fs::remove_file(&attempts) {
@@ -191,8 +203,11 @@ pub fn recall(
         _ => {}
     }
     match read {
-        Ok((recalled, Volume { partitions, keys, bytes })) => {
+        Ok((recalled, Volume { partitions, keys, bytes, left_out })) => {
             tracing::info!(partitions, keys, bytes, "took up the copies of the last run");
+            if left_out > 0 {
+                tracing::warn!(left_out, "the last run held more than maxmemory allows: keys were left out");
+            }
             Ok(Some(recalled))
         }
         Err(Unused::Read(ReadError::Record(RecordError::Io(error)))) => Err(unreadable(&path, &error)),
@@ -231,13 +246,7 @@ pub fn forget(dir: &Path) -> io::Result<()> {
     }
 }
 
-fn read(
-    file: File,
-    node: NodeId,
-    run: Incarnation,
-    backlog_bytes: usize,
-    second: u32,
-) -> Result<(Recalled, Volume), Unused> {
+fn read(file: File, node: NodeId, run: Incarnation, terms: Terms) -> Result<(Recalled, Volume), Unused> {
     let reading = Reading::begin(BufReader::with_capacity(BUFFER_BYTES, file))?;
     let author = *reading.author();
     if author.node != node {
@@ -246,8 +255,8 @@ fn read(
     if author.run >= run {
         return Err(Unused::NotEarlier(author.run, run));
     }
-    let store = Store::new(author.partitions, author.seed, backlog_bytes);
-    let volume = reading.load(&store, second)?;
+    let store = Store::new(author.partitions, author.seed, terms.backlog_bytes);
+    let volume = reading.load(&store, terms.second, terms.room)?;
     Ok((Recalled { author, store }, volume))
 }
 

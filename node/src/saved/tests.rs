@@ -1,5 +1,7 @@
 //! What is saved comes back equal, or not at all.
 
+use std::collections::BTreeMap;
+
 use bytes::BytesMut;
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::map::PartitionId;
@@ -10,6 +12,8 @@ use super::copies::{check, write};
 use super::*;
 use crate::replication::effect::Effect;
 use crate::store::edits::Edit;
+use crate::store::evict::Policy;
+use crate::store::reserved::FUNCTIONS;
 use crate::store::{Garbage, HashPosition, Kind, StringRef, ValueRef};
 
 const PARTITIONS: u32 = 3;
@@ -70,6 +74,18 @@ fn all_of(store: &Store, id: PartitionId) -> (Vec<u8>, Vec<Position>, Vec<HashPo
     (states.to_vec(), partition.history.path().to_vec(), partition.history.backlog().collect())
 }
 
+/// State and deadline of each key.
+fn keys_of(store: &Store, id: PartitionId) -> BTreeMap<Vec<u8>, (BytesMut, Option<u64>)> {
+    let (partition, mut keys) = (store.lock(id), BTreeMap::new());
+    for entry in partition.keyspace.scan(HashPosition::START, usize::MAX).entries {
+        let (key, value, deadline_ms, mut state) =
+            (entry.key(), entry.value(), entry.deadline_ms(), BytesMut::new());
+        Effect::Set { key, value, deadline_ms }.encode(&mut state);
+        keys.insert(key.to_vec(), (state, deadline_ms));
+    }
+    keys
+}
+
 proptest! {
     #[test]
     fn copies_read_back_with_path_and_backlog_and_no_damaged_byte_passes(
@@ -83,7 +99,7 @@ proptest! {
         let reading = Reading::begin(&bytes[..]).unwrap();
         prop_assert_eq!(reading.author(), &author(1));
         let copy = Store::new(PARTITIONS, 5, BACKLOG_BYTES);
-        let volume = reading.load(&copy, 0).unwrap();
+        let volume = reading.load(&copy, 0, None).unwrap();
         prop_assert_eq!(volume.partitions, 2 + usize::from(!edits.is_empty()));
         // Also the one of which is not known how far it has come.
         prop_assert!(copy.lock(2).history.position().is_none());
@@ -94,6 +110,42 @@ proptest! {
         let at = at.index(bytes.len());
         bytes[at] ^= 4;
         prop_assert!(check(&bytes).is_err());
+    }
+
+    #[test]
+    fn copies_keep_to_their_room_and_one_that_has_lost_a_key_has_no_position(
+        edits in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..120),
+        deadline_ms in proptest::option::of(0..1u64 << 40),
+        chunk_bytes in prop_oneof![Just(1), Just(200), Just(1 << 16)],
+        policy in proptest::sample::select(&["allkeys-lru", "volatile-lru"][..]),
+        tenths in 0..30u64,
+    ) {
+        let (store, policy) = (filled(&edits, deadline_ms), Policy::named(policy).unwrap());
+        {
+            let keyspace = &mut store.lock(1).keyspace;
+            let value = ValueRef::String(StringRef::Bytes(b"code"));
+            keyspace.put(keyspace.place(FUNCTIONS), value, None, &mut Garbage::default());
+        }
+        let (bytes, copy) = (store.counted_bytes() * tenths / 10, Store::new(PARTITIONS, 5, BACKLOG_BYTES));
+        let file = file(&store, chunk_bytes, 1);
+        let volume = Reading::begin(&file[..]).unwrap().load(&copy, 0, Some(Room { bytes, policy })).unwrap();
+        let (mut lost, mut could_go) = (0, 0);
+        for id in 0..3 {
+            let (before, kept) = (keys_of(&store, id), keys_of(&copy, id));
+            prop_assert!(kept.iter().all(|(key, state)| before.get(key) == Some(state)));
+            let may_go = |key: &Vec<u8>| key != FUNCTIONS && (!policy.is_volatile || before[key].1.is_some());
+            prop_assert!(before.keys().all(|key| kept.contains_key(key) || may_go(key)));
+            if kept == before {
+                prop_assert_eq!(all_of(&copy, id), all_of(&store, id));
+            } else {
+                prop_assert!(copy.lock(id).history.position().is_none());
+            }
+            lost += before.len() - kept.len();
+            could_go += kept.keys().filter(|key| may_go(key)).count();
+        }
+        prop_assert_eq!(volume.left_out, lost);
+        prop_assert!(copy.counted_bytes() <= bytes + BACKLOG_BYTES as u64 || could_go == 0);
+        prop_assert!(lost == 0 || tenths < 20);
     }
 
     #[test]
@@ -125,7 +177,7 @@ fn found(change: impl FnOnce(&mut Vec<u8>), node: NodeId, run: u64) -> Option<Re
     change(&mut bytes);
     fs::write(dir.path().join(FILE), &bytes).unwrap();
     fs::write(dir.path().join(UNFINISHED), b"half").unwrap();
-    let recalled = recall(dir.path(), node, Incarnation(run), 0, 0).expect("it can be opened");
+    let recalled = recall(dir.path(), node, Incarnation(run), Terms::default).expect("it can be opened");
     let files = || fs::read_dir(dir.path()).unwrap().count();
     assert_eq!(files(), usize::from(recalled.is_some()));
     forget(dir.path()).unwrap();
@@ -146,7 +198,7 @@ fn a_file_is_used_once_and_only_by_the_next_run_of_its_node() {
     assert!(found(|bytes| bytes.truncate(100), NODE, 6).is_none(), "cut off");
     assert!(found(Vec::clear, NODE, 6).is_none(), "empty");
     let nothing = tempfile::tempdir().unwrap();
-    assert!(recall(nothing.path(), NODE, Incarnation(6), 0, 0).expect("no trouble").is_none());
+    assert!(recall(nothing.path(), NODE, Incarnation(6), Terms::default).expect("no trouble").is_none());
 }
 
 #[test]
@@ -161,7 +213,7 @@ fn a_file_that_ends_each_start_is_given_up() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join(FILE), file(&filled(&[(0, 200, 3)], None), 200, 5)).unwrap();
     fs::write(dir.path().join(ATTEMPTS), b"..").unwrap();
-    let recall = || recall(dir.path(), NODE, Incarnation(9), 0, 0).expect("it can be opened");
+    let recall = || recall(dir.path(), NODE, Incarnation(9), Terms::default).expect("it can be opened");
     assert!(recall().is_some() && !dir.path().join(ATTEMPTS).exists());
     fs::write(dir.path().join(ATTEMPTS), b"...").unwrap();
     is_told_to_end(dir.path());
@@ -176,7 +228,7 @@ fn an_error_of_the_disk_ends_each_start_and_leaves_the_file() {
     // A directory can be opened, and not read.
     std::os::unix::fs::symlink(dir.path(), dir.path().join(FILE)).unwrap();
     for _ in 0..=ATTEMPTS_MAX {
-        assert!(recall(dir.path(), NODE, Incarnation(9), 0, 0).is_err());
+        assert!(recall(dir.path(), NODE, Incarnation(9), Terms::default).is_err());
     }
     assert!(dir.path().join(FILE).exists());
 }

@@ -378,6 +378,13 @@ impl Node {
     }
 }
 
+/// What a limit leaves for data in a process that has not begun to serve, bytes. Not less than in one that has: who was
+/// full is to find room for all again.
+#[must_use]
+pub fn room_at_start(limit: u64) -> u64 {
+    limit + limit / OVER_MAX - Overhead::new(process::resident_bytes()).used(0, limit)
+}
+
 fn patience(policy: Policy) -> Duration {
     if policy.is_volatile { PATIENCE } else { PATIENCE_ALL_KEYS }
 }

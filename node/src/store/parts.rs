@@ -256,9 +256,9 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Have parts of this key arrived, and nothing but its place is missing?
-    pub(super) fn has_arrived(&self, key: &[u8]) -> bool {
-        self.arriving.as_ref().is_some_and(|arriving| *arriving.key == *key)
+    /// The key of which parts have arrived, and which does not stand at its place yet.
+    pub(super) fn arriving_key(&self) -> Option<&[u8]> {
+        self.arriving.as_ref().map(|arriving| &*arriving.key)
     }
 
     /// What has arrived of this key.

@@ -286,7 +286,9 @@ impl Keyspace {
             let (key, value, deadline_ms) = match state {
                 Effect::Set { key, value, deadline_ms } => (key, Some(value), deadline_ms),
                 Effect::Collection { key, deadline_ms, .. } => (key, None, deadline_ms),
-                Effect::Parted { key, deadline_ms } if self.has_arrived(key) => (key, None, deadline_ms),
+                Effect::Parted { key, deadline_ms } if self.arriving_key() == Some(key) => {
+                    (key, None, deadline_ms)
+                }
                 _ => return Err(EffectError::NotOfChunk),
             };
             let position = self.hash_position(key);

@@ -177,6 +177,12 @@ impl Cluster {
         self.launch(index, &[]);
     }
 
+    /// The same with its data directory, and with more flags for this start.
+    pub fn launch_again_with(&mut self, index: usize, flags: &[&str]) {
+        self.kill(index);
+        self.launch(index, flags);
+    }
+
     /// From its next start on a node that does not run listens on other ports.
     pub fn change_ports(&mut self, index: usize) {
         let node = &mut self.nodes[index];
@@ -395,10 +401,23 @@ impl Drop for Cluster {
 /// When the process is gone.
 #[must_use]
 pub fn resident_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "VmRSS:")
+}
+
+/// The most that it has been so far.
+///
+/// # Panics
+/// When the process is gone.
+#[must_use]
+pub fn resident_bytes_max(pid: u32) -> u64 {
+    status_bytes(pid, "VmHWM:")
+}
+
+fn status_bytes(pid: u32, name: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the process runs");
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a process has memory");
+    let line = status.lines().find(|line| line.starts_with(name)).expect("a process has memory");
     let kilobytes = line.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok());
-    kilobytes.expect("VmRSS is a number") << 10
+    kilobytes.expect("it is a number") << 10
 }
 
 fn clone(file: &File) -> File {

@@ -105,9 +105,11 @@ async fn a_restart_goes_on_from_a_snapshot_and_the_log_behind_it() {
     }
     node.shutdown().await;
     assert!(home.path().join("1/raft/snapshot").exists());
+    let left = crate::last_agreed(&home.path().join("1/raft")).unwrap().unwrap();
     let node = start(&net, home.path(), 1).await;
     let view = node.views().borrow().clone().unwrap();
     assert_eq!((view.map.epoch, view.map.settings["round"].as_str()), (Epoch(2_301), "2299"));
+    assert_eq!(left.map, view.map, "it can be read before Raft runs");
 }
 
 #[tokio::test]

@@ -80,7 +80,7 @@ impl Sim {
         self.nodes[at].partition = empty_partition(self.backlog_max);
         if let Some(file) = self.left[at].take() {
             let store = self.lend(at);
-            let volume = Reading::begin(&file[..]).and_then(|reading| reading.load(&store, 0)).unwrap();
+            let volume = Reading::begin(&file[..]).and_then(|reading| reading.load(&store, 0, None)).unwrap();
             std::mem::swap(&mut *store.lock(PARTITION), &mut self.nodes[at].partition);
             self.recalled += volume.partitions;
             self.left[at] = self.chance(4).then_some(file);

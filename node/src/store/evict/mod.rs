@@ -21,7 +21,7 @@ mod threshold;
 mod uses;
 
 use super::reserved::is_reserved;
-use super::{EntryRef, Keyspace};
+use super::{EntryRef, Garbage, HashRange, Keyspace};
 
 pub use dial::Dial;
 pub(super) use ghost::Ghost;
@@ -70,6 +70,20 @@ impl Policy {
         };
         let kept: usize = segment.iter().filter(is_kept).map(EntryRef::heap_bytes).sum();
         kept as f64 / segment.entry_bytes().max(1) as f64
+    }
+
+    /// Removes all keys of a range that may go; how many. No copy is told.
+    pub fn clear(self, keyspace: &mut Keyspace, range: HashRange, garbage: &mut Garbage) -> usize {
+        keyspace.remove_between(range, |entry| self.lets_go(entry.key(), entry), garbage)
+    }
+
+    /// Drops what has arrived of a collection, if that may go whatever its deadline will be; whether it did.
+    pub fn drop_arriving(self, keyspace: &mut Keyspace) -> bool {
+        let may_go = !self.is_volatile && keyspace.arriving_key().is_some_and(|key| !is_reserved(key));
+        if may_go {
+            keyspace.drop_arriving(&mut Garbage::default());
+        }
+        may_go
     }
 
     /// How many keys of a partition may go.
