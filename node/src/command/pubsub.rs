@@ -214,6 +214,7 @@ mod tests {
     use crate::env::Tick;
     use crate::net::clients::{Place, Registry};
     use crate::net::outbox::Limits;
+    use crate::net::pubsub::herald::Heralds;
     use crate::net::pubsub::{Delivered, Message};
     use crate::net::session::PortKind;
 
@@ -248,7 +249,7 @@ mod tests {
         fn publish(&self, is_shard: bool, channel: &str, limits: &Limits) -> Delivered {
             let channel = Bytes::copy_from_slice(channel.as_bytes());
             let message = Message { is_shard, channel, payload: Bytes::from_static(b"hi") };
-            self.registry.hub.deliver(&message, None, limits, Tick(0))
+            self.registry.hub.deliver(&message, &mut Heralds::new(1).fanout(*limits, Tick(0)))
         }
 
         fn messages(&self, who: usize) -> String {

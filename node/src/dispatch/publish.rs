@@ -217,8 +217,7 @@ fn deliver(node: &Node, message: &Message, place: Option<&mut Option<Place>>) ->
     if !hub.has_listeners(message.is_shard) {
         return 0;
     }
-    let mut fanout = place.map(|place| node.heralds.fanout(place));
-    let delivered = hub.deliver(message, fanout.as_mut(), &node.live.pubsub_limits(), node.clock().now());
+    let delivered = hub.deliver(message, &mut node.fanout().waiting_at(place));
     if delivered.overruns > 0 {
         node.stats.of(worker_number()).add(Counter::OutputOverruns, delivered.overruns as u64);
     }

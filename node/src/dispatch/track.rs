@@ -30,7 +30,6 @@ use crate::command::slate::Slate;
 use crate::command::tracking::Outcome;
 use crate::net::clients::Client;
 use crate::net::session::Session;
-use crate::net::tracking::Terms;
 use crate::net::tracking::table::Bounds;
 use crate::node::Node;
 use crate::replication::effect::Effects;
@@ -40,10 +39,6 @@ use crate::store::database::split;
 const LOOK: Duration = Duration::from_millis(100);
 /// Looks after which other nodes are asked again, if not all have answered.
 const ASK_AGAIN: u64 = 10;
-
-fn terms(node: &Node) -> Terms {
-    Terms { limits: node.live.pubsub_limits(), now: node.clock().now() }
-}
 
 pub(super) fn request(words: &[&[u8]]) -> Rope {
     let mut out = Rope::new();
@@ -122,13 +117,13 @@ impl Reader<'_> {
         };
         let is_current = !self.reads_copies || keys.clone().all(is_own);
         let is_sure = || is_current && self.is_sure();
-        node.clients.tracker.reads(self.client, keys, is_sure, self.hears_all, bounds, &terms(node));
+        node.clients.tracker.reads(self.client, keys, is_sure, self.hears_all, bounds, &mut node.fanout());
     }
 
     /// Nobody knows which keys: unless it hears of all, everything is outdated behind the reply.
     fn note_unknown(&self) {
         if self.reads_copies || !(self.hears_all && self.is_sure()) {
-            self.node.clients.tracker.outdated(self.client, None, &terms(self.node));
+            self.node.clients.tracker.outdated(self.client, None, &mut self.node.fanout());
         }
     }
 }
@@ -138,7 +133,7 @@ impl Reader<'_> {
 pub fn after_messages(node: &Node, spec: &CommandSpec, args: &Args<'_>, session: &Session, client: &Client) {
     if session.tracking.is_some() && spec.flags.contains(Flags::READONLY) {
         for at in key_positions(spec, args).into_iter().flatten() {
-            node.clients.tracker.outdated(client, Some(&args[at]), &terms(node));
+            node.clients.tracker.outdated(client, Some(&args[at]), &mut node.fanout());
         }
     }
 }
@@ -148,7 +143,7 @@ pub fn after_transaction(node: &Node, were_unnoted: bool, session: &mut Session,
     let Some(options) = &mut session.tracking else { return };
     options.is_marked = false;
     if were_unnoted {
-        node.clients.tracker.outdated(client, None, &terms(node));
+        node.clients.tracker.outdated(client, None, &mut node.fanout());
     }
 }
 
@@ -177,7 +172,7 @@ pub(super) fn announce_row<'k>(node: &Node, names: impl Iterator<Item = &'k [u8]
 fn tell_keys<'k>(node: &Node, names: impl Iterator<Item = &'k [u8]> + Clone, spared: Option<Spared>) {
     let tracker = &node.clients.tracker;
     let own = spared.filter(|spared| spared.node.is_none()).map(|spared| spared.client);
-    tracker.changed(names.clone(), own, &terms(node));
+    tracker.changed(names.clone(), own, &mut node.fanout());
     for peer in tracker.interested() {
         Slate::default().lend(|told| {
             let writer = spared.filter(|spared| spared.node == Some(peer));
@@ -226,11 +221,11 @@ pub fn take_told(node: &Node, peer: NodeId, connection: u64, args: &Args<'_>) ->
         tracker.note_told();
     }
     match (&args[0], args.len()) {
-        (b"INVALIDATE", 1) => tracker.all_changed(&terms(node)),
-        (b"INVALIDATE", _) => tracker.changed(args.iter().skip(1), None, &terms(node)),
+        (b"INVALIDATE", 1) => tracker.all_changed(&mut node.fanout()),
+        (b"INVALIDATE", _) => tracker.changed(args.iter().skip(1), None, &mut node.fanout()),
         (b"CHANGED", 3..) => {
             let Some(client) = number(1) else { return false };
-            tracker.changed(args.iter().skip(2), Some(client), &terms(node));
+            tracker.changed(args.iter().skip(2), Some(client), &mut node.fanout());
         }
         (b"TRACK", 3) => {
             tracker.set_interested(peer, &args[1] == b"on");
@@ -241,7 +236,7 @@ pub fn take_told(node: &Node, peer: NodeId, connection: u64, args: &Args<'_>) ->
         (b"TRACKED", 2) => {
             let Some(request) = number(1) else { return false };
             if tracker.confirm(peer, request, connection) {
-                tracker.all_changed(&terms(node));
+                tracker.all_changed(&mut node.fanout());
             }
         }
         _ => return false,
@@ -252,13 +247,13 @@ pub fn take_told(node: &Node, peer: NodeId, connection: u64, args: &Args<'_>) ->
 /// A connection on which another node tells has ended.
 pub fn lost(node: &Node, peer: NodeId, connection: u64) {
     if node.clients.tracker.lose(peer, connection) {
-        node.clients.tracker.all_changed(&terms(node));
+        node.clients.tracker.all_changed(&mut node.fanout());
     }
 }
 
 /// A map is in force in which other nodes serve, or the node has lost its lease.
 pub fn doubt(node: &Node) {
-    node.clients.tracker.all_changed(&terms(node));
+    node.clients.tracker.all_changed(&mut node.fanout());
 }
 
 /// Looks for the loss of the lease, until it is dropped: a node without one may be cut off, and others may serve.
@@ -282,6 +277,6 @@ pub async fn guard(node: Arc<Node>) {
             doubt(&node);
         }
         was_leased = is_leased;
-        tracker.remind(&terms(&node));
+        tracker.remind(&mut node.fanout());
     }
 }

@@ -72,8 +72,8 @@ impl Node {
         {
             track::doubt(self);
         }
-        self.clients.hub.leave_moved(view, self.id, &self.live.pubsub_limits(), self.clock.now());
-        self.clients.hub.tell_epoch(&old, view, &self.live.pubsub_limits(), self.clock.now());
+        self.clients.hub.leave_moved(view, self.id, &mut self.fanout());
+        self.clients.hub.tell_epoch(&old, view, &mut self.fanout());
         self.adopted_run.store(if is_shown { me.run.0 } else { 0 }, Release);
         self.epochs.send_replace(view.map.epoch);
         self.keep_peers(view);

@@ -111,17 +111,22 @@ def steps(client, count):
 
 def broadcasts(client, port):
     """The same for messages to many listeners."""
-    def publish(listeners, message):
-        client.call("PUBLISH", "news", message)
+    def tell(listeners, *words):
+        client.call(*words)
         for listener in listeners:
             listener.read()
 
-    for count, name, message in [(5000, "100 B", VALUE[:100]), (500, "1 MB", VALUE[:1_000_000])]:
+    short, news = VALUE[:100], [["SUBSCRIBE", "news"]]
+    cases = [("PUBLISH of 100 B", 5000, news, ["PUBLISH", "news", short]),
+             ("PUBLISH of 1 MB", 500, news, ["PUBLISH", "news", VALUE[:1_000_000]]),
+             ("a script's message", 5000, news, ["EVAL", "return redis.call('PUBLISH', 'news', ARGV[1])", 1, "hot", short]),
+             ("an invalidation", 5000, [["HELLO", 3], ["CLIENT", "TRACKING", "ON"], ["GET", "hot"]], ["SET", "hot", short])]
+    for name, count, greetings, words in cases:
         with contextlib.ExitStack() as stack:
             listeners = [stack.enter_context(Connection(port, timeout=120.0)) for _ in range(count)]
-            for listener in listeners:
-                listener.call("SUBSCRIBE", "news")
-            yield f"PUBLISH of {name} to {count} listeners", functools.partial(publish, listeners, message)
+            for listener, greeting in itertools.product(listeners, greetings):
+                listener.call(*greeting)
+            yield f"{name} to {count} listeners", functools.partial(tell, listeners, *words)
         time.sleep(FREEING_SECONDS)
 
 

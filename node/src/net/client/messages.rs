@@ -20,13 +20,11 @@ impl Client {
         self.outbox().is_some_and(|outbox| !outbox.is_empty())
     }
 
-    /// Hands a message to its connection. True if it is closed instead, since too much waits.
-    pub fn push(&self, frame: Frame, limits: &Limits, now: Tick) -> bool {
-        let appended = self.append(frame, limits, now);
-        if appended == Appended::First {
+    /// Hands a message to its connection, or closes that, if too much waits.
+    pub fn push(&self, frame: Frame, limits: &Limits, now: Tick) {
+        if self.append(frame, limits, now) == Appended::First {
             self.wake();
         }
-        appended == Appended::Overrun
     }
 
     /// The same for who wakes it, if that has to be.
@@ -47,7 +45,12 @@ impl Client {
         self.worker.store(worker, Relaxed);
     }
 
-    /// Whether a herald is still to wake it; gives whether one was.
+    /// Whether a herald is still to wake it.
+    pub(in crate::net) fn is_in_line(&self) -> bool {
+        self.is_in_line.load(Relaxed)
+    }
+
+    /// Sets that; gives what it was.
     pub(in crate::net) fn set_in_line(&self, is_in_line: bool) -> bool {
         self.is_in_line.swap(is_in_line, AcqRel)
     }

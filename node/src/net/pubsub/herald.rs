@@ -2,10 +2,11 @@
 //!
 //! For: the other clients of their workers, who would wait until all have written; and publishers, who are still to be no
 //! faster than that writing.
-//! Not here: who gets a message (`pubsub`), where it waits (`outbox`).
+//! Not here: who gets a message (`pubsub`, `tracking`), where it waits (`outbox`).
 //!
 //! Each worker has a line of listeners who have a message and do not know it, and a task that wakes some and then yields. A
-//! publisher for many who finds others in line, at any worker, is answered when those are woken.
+//! publisher for many who finds others in line, at any worker, is answered when those are woken. Events,
+//! invalidations and the like cannot wait, so a listener for whom a few KiB of them have gathered is woken out of turn.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -13,9 +14,11 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
+use crate::env::Tick;
 use crate::executor::lock;
 use crate::net::clients::Client;
 use crate::net::large::MESSAGES_BYTES;
+use crate::net::outbox::{Appended, Frame, Limits, Outbox};
 use crate::node::Node;
 
 /// Short writes that are begun at once: less than a millisecond.
@@ -44,12 +47,23 @@ enum Next {
 /// A publisher's place in the lines.
 pub struct Place(oneshot::Receiver<()>);
 
-/// One message on its way to the listeners.
+/// Messages on their way to listeners.
 pub struct Fanout<'h> {
     heralds: &'h Heralds,
+    limits: Limits,
+    now: Tick,
     /// What they have to write so far.
     writes: usize,
-    place: &'h mut Option<Place>,
+    /// Of a publisher who can wait.
+    place: Option<&'h mut Option<Place>>,
+}
+
+impl Node {
+    /// For messages that are handed over at this moment.
+    #[must_use]
+    pub fn fanout(&self) -> Fanout<'_> {
+        self.heralds.fanout(self.live.pubsub_limits(), self.clock().now())
+    }
 }
 
 impl Heralds {
@@ -59,11 +73,10 @@ impl Heralds {
         Self((0..workers.max(1)).map(|_| Herald::default()).collect())
     }
 
-    /// For a message of a publisher who can wait. It is given a `place` if the message is for many, and others are not
-    /// woken yet.
+    /// For messages of which so much may wait for a client.
     #[must_use]
-    pub fn fanout<'h>(&'h self, place: &'h mut Option<Place>) -> Fanout<'h> {
-        Fanout { heralds: self, writes: 0, place }
+    pub fn fanout(&self, limits: Limits, now: Tick) -> Fanout<'_> {
+        Fanout { heralds: self, limits, now, writes: 0, place: None }
     }
 
     fn place(&self) -> Option<Place> {
@@ -79,19 +92,32 @@ impl Heralds {
     }
 }
 
-impl Fanout<'_> {
-    /// A listener has got so many bytes; if they are the `first` that wait, it is woken, now or in its turn.
-    pub(super) fn note(&mut self, client: &Arc<Client>, bytes: usize, is_first: bool) {
-        let before = self.writes;
-        self.writes += writes(bytes);
-        if before < WRITES_MAX && self.writes >= WRITES_MAX && self.place.is_none() {
-            *self.place = self.heralds.place();
+impl<'h> Fanout<'h> {
+    /// A publisher who can wait is given a `place` if the message is for many, and others are not woken yet.
+    #[must_use]
+    pub fn waiting_at(self, place: Option<&'h mut Option<Place>>) -> Self {
+        Self { place, ..self }
+    }
+
+    /// Hands a message to a client, who is woken now or in its turn. True if it is closed instead, since too much waits.
+    pub(in crate::net) fn push(&mut self, client: &Arc<Client>, frame: Frame) -> bool {
+        let is_among_first = self.writes < WRITES_MAX;
+        self.writes += writes(frame.bytes());
+        let appended = client.append(frame, &self.limits, self.now);
+        if is_among_first
+            && self.writes >= WRITES_MAX
+            && let Some(place @ None) = &mut self.place
+        {
+            **place = self.heralds.place();
         }
-        if is_first && before < WRITES_MAX {
-            client.wake();
-        } else if is_first && !client.set_in_line(true) {
-            self.heralds.0[client.worker()].add(client);
+        let is_overdue = self.place.is_none() && waiting_bytes(client) >= WRITE_BYTES;
+        match appended {
+            Appended::First if is_among_first || is_overdue => client.wake(),
+            Appended::First if !client.set_in_line(true) => self.heralds.0[client.worker()].add(client),
+            Appended::Behind if is_overdue && client.is_in_line() => client.wake(),
+            _ => {}
         }
+        appended == Appended::Overrun
     }
 }
 
@@ -112,7 +138,7 @@ impl Herald {
         {
             match next {
                 Next::Listener(client) => {
-                    begun += writes(client.outbox().map_or(0, |outbox| outbox.bytes()));
+                    begun += writes(waiting_bytes(&client));
                     client.set_in_line(false);
                     client.wake();
                 }
@@ -121,6 +147,10 @@ impl Herald {
         }
         !line.is_empty()
     }
+}
+
+fn waiting_bytes(client: &Client) -> usize {
+    client.outbox().map_or(0, Outbox::bytes)
 }
 
 /// What it takes a connection to write so many bytes of messages, until it yields: as many short writes.
@@ -154,10 +184,11 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
 
+    use korum_protocol::resp::ProtocolVersion;
+    use korum_protocol::rope::Rope;
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
-    use crate::env::Tick;
     use crate::net::session::PortKind;
 
     fn clients(count: u64) -> Vec<Arc<Client>> {
@@ -171,10 +202,14 @@ mod tests {
         clients.iter().filter(|client| pin!(client.woken()).poll(context).is_ready()).count()
     }
 
-    fn publish(heralds: &Heralds, clients: &[Arc<Client>], bytes: usize, is_first: bool) -> Option<Place> {
+    fn hand_over(mut fanout: Fanout<'_>, clients: &[Arc<Client>], bytes: usize) {
+        let frame = Frame::write(ProtocolVersion::Resp2, |reply| reply.bulk(&vec![0; bytes]));
+        clients.iter().for_each(|client| assert!(!fanout.push(client, frame.clone())));
+    }
+
+    fn publish(heralds: &Heralds, clients: &[Arc<Client>], bytes: usize) -> Option<Place> {
         let mut place = None;
-        let mut fanout = heralds.fanout(&mut place);
-        clients.iter().for_each(|client| fanout.note(client, bytes, is_first));
+        hand_over(heralds.fanout(Limits::default(), Tick(0)).waiting_at(Some(&mut place)), clients, bytes);
         place
     }
 
@@ -182,7 +217,7 @@ mod tests {
     fn few_listeners_are_woken_at_once_and_fewer_for_a_long_message() {
         for (bytes, at_once) in [(100, 64), (1 << 20, 2)] {
             let clients = clients(100);
-            assert!(publish(&Heralds::new(1), &clients, bytes, true).is_none());
+            assert!(publish(&Heralds::new(1), &clients, bytes).is_none());
             assert_eq!(woken(&clients), at_once);
         }
     }
@@ -191,9 +226,9 @@ mod tests {
     fn all_are_woken_at_their_workers_and_the_next_publisher_for_many_waits_for_the_last() {
         let (heralds, clients) = (Heralds::new(2), clients(200));
         clients[100..].iter().for_each(|client| client.set_worker(1));
-        assert!(publish(&heralds, &clients, 100, true).is_none());
-        assert!(publish(&heralds, &clients[..10], 100, false).is_none(), "one for a few does not");
-        let Place(mut second) = publish(&heralds, &clients, 100, false).expect("others stand in line");
+        assert!(publish(&heralds, &clients, 100).is_none());
+        assert!(publish(&heralds, &clients[..10], 100).is_none(), "one for a few does not");
+        let Place(mut second) = publish(&heralds, &clients, 100).expect("others stand in line");
         assert_eq!(woken(&clients), 64);
         for (worker, has_more, count) in [(0, false, 36), (1, true, 64), (1, false, 36)] {
             assert_eq!(second.try_recv(), Err(TryRecvError::Empty));
@@ -203,12 +238,27 @@ mod tests {
     }
 
     #[test]
+    fn messages_that_cannot_wait_do_not_gather_for_those_in_line() {
+        let (heralds, clients) = (Heralds::new(1), clients(100));
+        for (bytes, count) in [(100, 64), (100, 0), (WRITE_BYTES, 36)] {
+            hand_over(heralds.fanout(Limits::default(), Tick(0)), &clients, bytes);
+            assert_eq!(woken(&clients), count);
+        }
+    }
+
+    #[test]
     fn a_listener_that_takes_its_messages_by_itself_stands_in_line_once() {
         let (heralds, clients) = (Heralds::new(1), clients(100));
         let listeners =
             || lock(&heralds.0[0].line).iter().filter(|it| matches!(it, Next::Listener(_))).count();
         for _ in 0..2 {
-            (0..3).for_each(|_| drop(publish(&heralds, &clients, 100, true)));
+            for _ in 0..3 {
+                publish(&heralds, &clients, 100);
+                clients
+                    .iter()
+                    .flat_map(|it| it.outbox())
+                    .for_each(|it| it.take(usize::MAX, &mut Rope::new()));
+            }
             assert_eq!(listeners(), 36);
             assert!(!heralds.0[0].wake_some());
         }

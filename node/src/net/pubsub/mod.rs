@@ -23,9 +23,8 @@ use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use self::herald::Fanout;
 use super::clients::{Client, Flag};
-use super::outbox::{Appended, Frame, Limits};
+use super::outbox::Frame;
 use super::session::PortKind;
-use crate::env::Tick;
 
 pub use registry::{Counts, Full, Registry, Topic};
 
@@ -145,14 +144,8 @@ impl Hub {
         self.read().len(topic)
     }
 
-    /// Hands a message to all who listen here. Never waits for any of them. Without a `fanout` all are woken at once.
-    pub fn deliver(
-        &self,
-        message: &Message,
-        mut fanout: Option<&mut Fanout<'_>>,
-        limits: &Limits,
-        now: Tick,
-    ) -> Delivered {
+    /// Hands a message to all who listen here. Never waits for any of them.
+    pub fn deliver(&self, message: &Message, fanout: &mut Fanout<'_>) -> Delivered {
         let mut delivered = Delivered::default();
         if !self.has_listeners(message.is_shard) {
             return delivered;
@@ -166,14 +159,7 @@ impl Hub {
             reply.bulk(&message.channel);
             reply.bulk_held(&message.payload);
         };
-        hand_over(
-            registry.listeners(topic, &message.channel),
-            plain,
-            fanout.as_deref_mut(),
-            limits,
-            now,
-            &mut delivered,
-        );
+        hand_over(registry.listeners(topic, &message.channel), plain, fanout, &mut delivered);
         // What is said of maps is not for who listens to everything.
         if message.is_shard || message.channel == EPOCH_CHANNEL {
             return delivered;
@@ -186,14 +172,14 @@ impl Hub {
                 reply.bulk(&message.channel);
                 reply.bulk_held(&message.payload);
             };
-            hand_over(listeners, with_pattern, fanout.as_deref_mut(), limits, now, &mut delivered);
+            hand_over(listeners, with_pattern, fanout, &mut delivered);
         }
         delivered
     }
 
     /// A new map is in force: who listens at this node for its epochs hears the new one, and which partitions have
     /// another primary: `epoch partition:node …`.
-    pub fn tell_epoch(&self, old: &View, view: &View, limits: &Limits, now: Tick) -> Delivered {
+    pub fn tell_epoch(&self, old: &View, view: &View, fanout: &mut Fanout<'_>) -> Delivered {
         if !self.has_listeners(false) {
             return Delivered::default();
         }
@@ -205,12 +191,12 @@ impl Hub {
             }
         }
         let channel = Bytes::from_static(EPOCH_CHANNEL);
-        self.deliver(&Message { is_shard: false, channel, payload: payload.into() }, None, limits, now)
+        self.deliver(&Message { is_shard: false, channel, payload: payload.into() }, fanout)
     }
 
     /// A new map is in force: who listens through the cluster port to a shard channel that another node serves now is
     /// told so, as Redis Cluster does, and listens no more. On the client port channels work at any node.
-    pub fn leave_moved(&self, view: &View, me: NodeId, limits: &Limits, now: Tick) -> Delivered {
+    pub fn leave_moved(&self, view: &View, me: NodeId, fanout: &mut Fanout<'_>) -> Delivered {
         let mut delivered = Delivered::default();
         if !self.has_listeners(true) {
             return delivered;
@@ -235,7 +221,7 @@ impl Hub {
                 reply.bulk(&channel);
                 reply.integer(counts.shown(Topic::Shard) as i64);
             };
-            hand_over(std::iter::once(&client), write, None, limits, now, &mut delivered);
+            hand_over(std::iter::once(&client), write, fanout, &mut delivered);
         }
         self.count(&registry);
         delivered
@@ -246,9 +232,7 @@ impl Hub {
 fn hand_over<'c>(
     clients: impl Iterator<Item = &'c Arc<Client>>,
     write: impl Fn(&mut ReplyWriter<'_>),
-    mut fanout: Option<&mut Fanout<'_>>,
-    limits: &Limits,
-    now: Tick,
+    fanout: &mut Fanout<'_>,
     delivered: &mut Delivered,
 ) {
     let mut written: [Option<Frame>; 2] = [None, None];
@@ -256,13 +240,7 @@ fn hand_over<'c>(
         let version = client.version();
         let place = &mut written[usize::from(version == ProtocolVersion::Resp3)];
         let frame = place.get_or_insert_with(|| Frame::write(version, &write)).clone();
-        let (bytes, appended) = (frame.bytes(), client.append(frame, limits, now));
-        match (&mut fanout, appended == Appended::First) {
-            (Some(fanout), is_first) => fanout.note(client, bytes, is_first),
-            (None, true) => client.wake(),
-            (None, false) => {}
-        }
         delivered.receivers += 1;
-        delivered.overruns += usize::from(appended == Appended::Overrun);
+        delivered.overruns += usize::from(fanout.push(client, frame));
     }
 }

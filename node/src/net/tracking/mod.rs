@@ -20,8 +20,8 @@ use korum_protocol::resp::ProtocolVersion;
 use smallvec::SmallVec;
 
 use super::clients::{Client, Flag};
-use super::outbox::{Frame, Limits};
-use crate::env::Tick;
+use super::outbox::Frame;
+use super::pubsub::herald::Fanout;
 use crate::executor::{drop_aside, lock};
 use table::{Bounds, Ids, Table};
 
@@ -30,15 +30,6 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// By so many bytes one read makes the table smaller at most: some hundred keys.
 const SHRUNK_BYTES_MAX: usize = 32 << 10;
-
-/// Under which terms messages wait for clients.
-#[derive(Clone, Copy, Debug)]
-pub struct Terms {
-    /// How much may wait.
-    pub limits: Limits,
-    /// The present moment.
-    pub now: Tick,
-}
 
 /// A client that keeps what it reads.
 struct Tracked {
@@ -189,7 +180,7 @@ impl Tracker {
         is_sure: impl FnOnce() -> bool,
         hears_all: bool,
         bounds: Bounds,
-        terms: &Terms,
+        fanout: &mut Fanout<'_>,
     ) {
         let mut state = self.state();
         let State { table, clients, .. } = &mut *state;
@@ -198,7 +189,7 @@ impl Tracker {
         if let Some(tracked) = clients.get_mut(&client.id) {
             let was_passed = std::mem::replace(&mut tracked.cache, Cache::Filled) == Cache::Passed;
             if was_passed && hears_all {
-                tell(clients, &Ids::from_slice(&[client.id]), None, terms);
+                tell(clients, &Ids::from_slice(&[client.id]), None, fanout);
             }
         }
         // Under bounds that were lowered, each read makes it a little smaller.
@@ -207,35 +198,40 @@ impl Tracker {
             match (is_sure, hears_all) {
                 (true, true) => {}
                 (true, false) => table.remember(key, client.id, |id| clients.contains_key(&id)),
-                (false, _) => tell(clients, &Ids::from_slice(&[client.id]), Some(key), terms),
+                (false, _) => tell(clients, &Ids::from_slice(&[client.id]), Some(key), fanout),
             }
         }
         while table.bytes() > least
             && let Some((key, ids)) = table.forget_beyond(bounds)
         {
-            tell(clients, &ids, Some(&key), terms);
+            tell(clients, &ids, Some(&key), fanout);
         }
     }
 
     /// Keys have changed, here or at another node; the client `spared` has changed them and need not be told.
-    pub fn changed<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, spared: Option<u64>, terms: &Terms) {
+    pub fn changed<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        spared: Option<u64>,
+        fanout: &mut Fanout<'_>,
+    ) {
         if !self.has_clients() {
             return;
         }
         let mut state = self.state();
         let State { table, clients, .. } = &mut *state;
         for key in keys {
-            tell(clients, &table.changed(key, spared), Some(key), terms);
+            tell(clients, &table.changed(key, spared), Some(key), fanout);
         }
     }
 
     /// What one client keeps of a key, or all that it keeps, may be outdated.
-    pub fn outdated(&self, client: &Client, key: Option<&[u8]>, terms: &Terms) {
-        tell(&mut self.state().clients, &Ids::from_slice(&[client.id]), key, terms);
+    pub fn outdated(&self, client: &Client, key: Option<&[u8]>, fanout: &mut Fanout<'_>) {
+        tell(&mut self.state().clients, &Ids::from_slice(&[client.id]), key, fanout);
     }
 
     /// Everything may be outdated.
-    pub fn all_changed(&self, terms: &Terms) {
+    pub fn all_changed(&self, fanout: &mut Fanout<'_>) {
         if !self.has_clients() {
             return;
         }
@@ -248,12 +244,12 @@ impl Tracker {
         for tracked in clients.values_mut() {
             tracked.cache = if tracked.cache == Cache::Filled { Cache::Emptied } else { Cache::Passed };
         }
-        tell(clients, &ids, None, terms);
+        tell(clients, &ids, None, fanout);
     }
 
     /// To be called now and then. Clients with `BCAST` may fill their caches through any connection, so they are told what
     /// has passed them, and the next time at once.
-    pub fn remind(&self, terms: &Terms) {
+    pub fn remind(&self, fanout: &mut Fanout<'_>) {
         let State { clients, is_reminder_due, .. } = &mut *self.state();
         if !std::mem::take(is_reminder_due) {
             return;
@@ -264,7 +260,7 @@ impl Tracker {
                 ids.push(*id);
             }
         }
-        tell(clients, &ids, None, terms);
+        tell(clients, &ids, None, fanout);
     }
 
     /// Another node wants to be told of changes, or does not any more.
@@ -322,21 +318,21 @@ impl Tracker {
 }
 
 /// Tells clients that a key, or everything, is outdated.
-fn tell(clients: &mut BTreeMap<u64, Tracked>, ids: &Ids, key: Option<&[u8]>, terms: &Terms) {
+fn tell(clients: &mut BTreeMap<u64, Tracked>, ids: &Ids, key: Option<&[u8]>, fanout: &mut Fanout<'_>) {
     for id in ids {
         let Some(tracked) = clients.get_mut(id) else { continue };
         match &tracked.redirect {
             None => {
                 if tracked.client.version() == ProtocolVersion::Resp3 {
-                    tracked.client.push(pushed(key), &terms.limits, terms.now);
+                    fanout.push(&tracked.client, pushed(key));
                 }
             }
             Some(redirect) => match redirect.upgrade() {
                 Some(target) if target.version() == ProtocolVersion::Resp3 => {
-                    target.push(pushed(key), &terms.limits, terms.now);
+                    fanout.push(&target, pushed(key));
                 }
                 Some(target) if target.has_flag(Flag::Subscribed) => {
-                    target.push(published(key), &terms.limits, terms.now);
+                    fanout.push(&target, published(key));
                 }
                 Some(_) => {}
                 None => {
@@ -348,7 +344,7 @@ fn tell(clients: &mut BTreeMap<u64, Tracked>, ids: &Ids, key: Option<&[u8]>, ter
                             reply.bulk(b"tracking-redir-broken");
                             reply.integer(tracked.client.redirect());
                         });
-                        tracked.client.push(frame, &terms.limits, terms.now);
+                        fanout.push(&tracked.client, frame);
                     }
                 }
             },
