@@ -24,7 +24,7 @@ impl Table<'_> {
     /// Has it one?
     ///
     /// # Errors
-    /// Here and below: those of [`Stack::push`], and of who reads.
+    /// Here and below: those of [`Stack::push`](super::Stack::push), and of who reads.
     pub fn has_metatable(self) -> mlua::Result<bool> {
         let Place { stack, at } = self.0;
         stack.reserve()?;
