@@ -213,8 +213,8 @@ mod tests {
     use crate::command::subcommand::testing::answer;
     use crate::env::Tick;
     use crate::net::clients::{Place, Registry};
+    use crate::net::herald::Heralds;
     use crate::net::outbox::Limits;
-    use crate::net::pubsub::herald::Heralds;
     use crate::net::pubsub::{Delivered, Message};
     use crate::net::session::PortKind;
 

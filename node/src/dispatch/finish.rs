@@ -22,7 +22,7 @@ use super::publish;
 use super::route::{Port, moved};
 use crate::env::Tick;
 use crate::executor::blocking;
-use crate::net::pubsub::herald;
+use crate::net::herald;
 use crate::node::Node;
 use crate::store::Source;
 

@@ -38,7 +38,7 @@ use crate::command::unit::put_word;
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
-use crate::net::pubsub::herald::{Place, wait_at};
+use crate::net::herald::{Place, wait_at};
 use crate::net::pubsub::{Message, Topic};
 use crate::node::Node;
 use crate::replication::effect::Effects;

@@ -13,7 +13,7 @@ use super::parts::{Failure, Operation, Task, TaskRequest};
 use crate::env::Tick;
 use crate::env::mistake::{Mistake, makes};
 use crate::env::witness::{self, Answered};
-use crate::net::pubsub::herald;
+use crate::net::herald;
 use crate::node::Node;
 use crate::replication::primary::{Settlement, Waits};
 use crate::store::partition::Role;

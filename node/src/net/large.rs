@@ -184,6 +184,8 @@ impl Connection {
         self.place.client.set_flag(Flag::Told, true);
         self.write_out(self.until_told()).await?;
         self.place.client.set_flag(Flag::Told, false);
+        // Thousands may be told at once.
+        self.travel_light();
         tokio::task::yield_now().await;
         Ok(())
     }

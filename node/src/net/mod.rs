@@ -22,6 +22,7 @@ pub mod client;
 mod wake;
 mod ahead;
 pub mod outbox;
+pub mod herald;
 pub mod hoard;
 pub mod pubsub;
 pub mod tracking;

@@ -44,6 +44,29 @@ fn those_that_rest_stall_listen_or_wait_for_an_item_hold_no_buffers() {
 }
 
 #[test]
+fn those_that_are_all_told_at_once_share_their_buffers() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory", "120mb", "--threads", "1"]);
+    let mut writer = cluster.client(0);
+    assert!(writer.call("CONFIG SET notify-keyspace-events E$").expect("CONFIG").is_ok());
+    let mut listeners: Vec<_> = (0..CLIENTS).map(|_| cluster.client(0)).collect();
+    for listener in &mut listeners {
+        listener.call("SUBSCRIBE __keyevent@0__:set").expect("SUBSCRIBE");
+    }
+    let mut resident_behind = |keys: usize| {
+        assert_eq!(fill(&mut writer, &"k".repeat(2_000), keys, &[]), []);
+        for listener in &mut listeners {
+            (0..keys).for_each(|_| drop(listener.reply().expect("an event")));
+        }
+        writer.figure("used_memory_rss_peak")
+    };
+    // A single event is left to the herald.
+    let before = resident_behind(1);
+    let each = (resident_behind(4) - before) as usize / CLIENTS;
+    assert!(each < 3_000, "{each} bytes");
+}
+
+#[test]
 fn those_that_all_wait_for_another_node_are_each_answered_their_own() {
     // What they take depends on how long the other node is without a processor; `scripts/bench limit` measures it.
     kib_of_each(2, CLIENTS, "");

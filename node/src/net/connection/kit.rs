@@ -119,7 +119,7 @@ impl Connection {
     }
 
     /// To be done before it may wait for long, with its batch answered and all replies written.
-    pub(super) fn travel_light(&mut self) {
+    pub(in crate::net) fn travel_light(&mut self) {
         if self.needs_no_kit() {
             return self.return_kit();
         }

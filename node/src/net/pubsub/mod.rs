@@ -8,7 +8,6 @@
 //! A message is handed over under the registry's read lock, and subscriptions change under its write lock. So when a
 //! subscription has ended, nothing of it comes any more, and who published something afterwards finds nobody.
 
-pub mod herald;
 pub mod registry;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,8 +20,8 @@ use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
-use self::herald::Fanout;
 use super::clients::{Client, Flag};
+use super::herald::Fanout;
 use super::outbox::Frame;
 use super::session::PortKind;
 

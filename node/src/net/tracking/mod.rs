@@ -20,8 +20,8 @@ use korum_protocol::resp::ProtocolVersion;
 use smallvec::SmallVec;
 
 use super::clients::{Client, Flag};
+use super::herald::Fanout;
 use super::outbox::Frame;
-use super::pubsub::herald::Fanout;
 use crate::executor::{drop_aside, lock};
 use table::{Bounds, Ids, Table};
 

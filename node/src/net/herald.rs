@@ -6,7 +6,7 @@
 //!
 //! Each worker has a line of listeners who have a message and do not know it, and a task that wakes some and then yields. A
 //! publisher for many who finds others in line, at any worker, is answered when those are woken. Events,
-//! invalidations and the like cannot wait, so a listener for whom a few KiB of them have gathered is woken out of turn.
+//! invalidations and the like cannot wait, so a listener for whom a few of them have gathered is woken out of turn.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -21,6 +21,8 @@ use crate::net::large::MESSAGES_BYTES;
 use crate::net::outbox::{Appended, Frame, Limits, Outbox};
 use crate::node::Node;
 
+/// Messages that cannot wait and may gather for a listener in line: one write has two events as a rule.
+const GATHERED_MAX: usize = 2;
 /// Short writes that are begun at once: less than a millisecond.
 const WRITES_MAX: usize = 64;
 /// So many bytes take as long as another write.
@@ -100,7 +102,7 @@ impl<'h> Fanout<'h> {
     }
 
     /// Hands a message to a client, who is woken now or in its turn. True if it is closed instead, since too much waits.
-    pub(in crate::net) fn push(&mut self, client: &Arc<Client>, frame: Frame) -> bool {
+    pub(super) fn push(&mut self, client: &Arc<Client>, frame: Frame) -> bool {
         let is_among_first = self.writes < WRITES_MAX;
         self.writes += writes(frame.bytes());
         let appended = client.append(frame, &self.limits, self.now);
@@ -110,11 +112,10 @@ impl<'h> Fanout<'h> {
         {
             **place = self.heralds.place();
         }
-        let is_overdue = self.place.is_none() && waiting_bytes(client) >= WRITE_BYTES;
         match appended {
-            Appended::First if is_among_first || is_overdue => client.wake(),
+            Appended::First if is_among_first => client.wake(),
             Appended::First if !client.set_in_line(true) => self.heralds.0[client.worker()].add(client),
-            Appended::Behind if is_overdue && client.is_in_line() => client.wake(),
+            Appended::Behind if self.place.is_none() && is_overdue(client) => client.wake(),
             _ => {}
         }
         appended == Appended::Overrun
@@ -147,6 +148,12 @@ impl Herald {
         }
         !line.is_empty()
     }
+}
+
+/// Have so many messages gathered for a listener in line that their writer is not to get further ahead?
+fn is_overdue(client: &Client) -> bool {
+    let has_many = |outbox: &Outbox| outbox.count() > GATHERED_MAX || outbox.bytes() >= WRITE_BYTES;
+    client.is_in_line() && client.outbox().is_some_and(has_many)
 }
 
 fn waiting_bytes(client: &Client) -> usize {
@@ -239,10 +246,12 @@ mod tests {
 
     #[test]
     fn messages_that_cannot_wait_do_not_gather_for_those_in_line() {
-        let (heralds, clients) = (Heralds::new(1), clients(100));
-        for (bytes, count) in [(100, 64), (100, 0), (WRITE_BYTES, 36)] {
-            hand_over(heralds.fanout(Limits::default(), Tick(0)), &clients, bytes);
-            assert_eq!(woken(&clients), count);
+        for (bytes, counts) in [(100, &[64, 0, 36][..]), (1 << 20, &[2, 98])] {
+            let (heralds, clients) = (Heralds::new(1), clients(100));
+            for &count in counts {
+                hand_over(heralds.fanout(Limits::default(), Tick(0)), &clients, bytes);
+                assert_eq!(woken(&clients), count);
+            }
         }
     }
 
