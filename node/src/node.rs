@@ -39,16 +39,16 @@ use crate::net::connection::kit::Kits;
 use crate::net::connection::round::Rounds;
 use crate::net::crew::Crew;
 use crate::net::forward::Forwards;
+use crate::net::herald::Heralds;
 use crate::net::peer::Latest;
 use crate::net::peer::LocalPeer;
 use crate::net::portion::Portions;
-use crate::net::pubsub::herald::Heralds;
 use crate::replication::links::Links;
 use crate::saved::Left;
 use crate::script::Scripts;
 use crate::script::runs::Kind;
 use crate::store::expire::Expiry;
-use crate::store::limit::Limit;
+use crate::store::limit::{Base, Limit};
 use crate::store::{Databases, Garbage, Janitor, Store};
 
 /// A running node.
@@ -126,7 +126,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that knows `view` and has adopted nothing yet. `recalled` are the copies that its last run has left.
+    /// A node that knows `view` and has adopted nothing yet. `recalled` are the copies that its last run has left,
+    /// and what it was to need without them.
     ///
     /// # Errors
     /// When the system gives no thread, or the copies are of another cluster.
@@ -136,9 +137,10 @@ impl Node {
         cluster: Arc<Cluster>,
         executor: Arc<Executor>,
         view: &Arc<View>,
-        recalled: Option<Store>,
+        recalled: Option<(Store, Base)>,
     ) -> std::io::Result<Arc<Self>> {
         let seed = view.map.placement_seed ^ view.map.cluster_id.0;
+        let (recalled, base) = recalled.unzip();
         let store =
             recalled.unwrap_or_else(|| Store::new(view.map.partitions, seed, config.limits.backlog_bytes()));
         if (store.seed(), store.len()) != (seed, view.map.partitions as usize) {
@@ -154,7 +156,7 @@ impl Node {
             row.replica_set.clear();
         });
         let (live, scripts) = (Live::new(config), Arc::<Scripts>::default());
-        let (limit, workers) = (Limit::new(store.counted_bytes()), usize::from(config.limits.threads));
+        let (limit, workers) = (Limit::new(store.counted_bytes(), base), usize::from(config.limits.threads));
         let node = Self {
             id: cluster.id(),
             started: clock.now(),

@@ -1,7 +1,7 @@
 //! The copies of a node as records, and back.
 //!
 //! For: writing them a partition at a time, and reading them into a store; no clock, no files.
-//! Not here: whether they are of any use now (`saved`, the map, and comparing), what is left out of too many (`room`).
+//! Not here: whether they are of any use now (`saved`, the map, and comparing), what is left out of too many (`thinning`).
 //!
 //! A partition is written as its primary would stream it to another node: chunks in hash order, and large collections in
 //! parts before the chunk that names them. Behind them stand the path and the backlog of the copy.
@@ -22,9 +22,10 @@ use korum_protocol::placement::slot::SLOTS;
 use korum_protocol::records::{RecordError, RecordReader, RecordWriter};
 use korum_protocol::rope::Rope;
 
-use super::room::{Room, Thinning};
+use super::thinning::{Quota, Thinning};
 use crate::replication::effect::EffectError;
 use crate::replication::message::{self, Body, Malformed, Message};
+use crate::store::keyspace::seconds;
 use crate::store::parts::Budget;
 use crate::store::{Garbage, HashPosition, HashRange, Keyspace, Partition, Source, Store};
 
@@ -236,14 +237,14 @@ impl<R: Read> Reading<R> {
         &self.author
     }
 
-    /// Puts the copies into an empty store with the author's seed and number of partitions: all, or as much as there is
-    /// `room` for. Keys count as used at `second`.
+    /// Puts the copies into an empty store with the author's seed and number of partitions: all, or as much as a
+    /// `quota` allows. Keys count as used now, in Unix ms.
     ///
     /// # Errors
     /// When anything is damaged or missing; then what the store holds is of no use.
-    pub fn load(mut self, store: &Store, second: u32, room: Option<Room>) -> Result<Volume, ReadError> {
-        let (is_read, thinning) = (vec![false; store.len()], Thinning::new(room));
-        let mut loading = Loading { store, second, open: None, is_read, thinning };
+    pub fn load(mut self, store: &Store, now_ms: u64, quota: Option<Quota>) -> Result<Volume, ReadError> {
+        let (is_read, thinning) = (vec![false; store.len()], Thinning::new(quota, now_ms));
+        let mut loading = Loading { store, second: seconds(now_ms), open: None, is_read, thinning };
         let mut volume = Volume::default();
         while let Some((kind, body)) = self.records.read()? {
             let body = Bytes::from(body);

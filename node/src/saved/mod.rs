@@ -3,13 +3,13 @@
 //! For: a node that was restarted to catch up with what it has missed, instead of copying everything anew.
 //! Not here: what the copies lack (`replication::history` compares them as ever), whether what this node held may stay
 //! (`MapChange::Resume`: the map decides).
-//! Next: `copies` is the file's content, `room` how much of it is taken up, and both are pure; this file opens, names and removes.
+//! Next: `copies` is the file's content, and pure, `thinning` how much of it is taken up; this file opens, names and removes.
 //!
 //! A file is used once. It is gone, durably, before the run that has read it serves anything, so that is never followed by
 //! anything older. One that is damaged or of another node counts for nothing.
 
 pub mod copies;
-pub mod room;
+pub mod thinning;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write};
@@ -24,7 +24,7 @@ use crate::executor::{blocking, lock};
 use crate::node::Node;
 use crate::store::Store;
 use copies::{Author, ReadError, Reading, SaveError, Volume};
-use room::Room;
+use thinning::Quota;
 
 /// The file, in the data directory.
 const FILE: &str = "copies";
@@ -146,10 +146,10 @@ fn free_bytes(dir: &Path) -> io::Result<u64> {
 pub struct Terms {
     /// Bytes of all backlogs together.
     pub backlog_bytes: usize,
-    /// Now, in Unix seconds.
-    pub second: u32,
+    /// Unix ms.
+    pub now_ms: u64,
     /// `None`: no key may be left out.
-    pub room: Option<Room>,
+    pub quota: Option<Quota>,
 }
 
 /// What a run finds.
@@ -256,7 +256,7 @@ fn read(file: File, node: NodeId, run: Incarnation, terms: Terms) -> Result<(Rec
         return Err(Unused::NotEarlier(author.run, run));
     }
     let store = Store::new(author.partitions, author.seed, terms.backlog_bytes);
-    let volume = reading.load(&store, terms.second, terms.room)?;
+    let volume = reading.load(&store, terms.now_ms, terms.quota)?;
     Ok((Recalled { author, store }, volume))
 }
 

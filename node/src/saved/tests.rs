@@ -113,12 +113,12 @@ proptest! {
     }
 
     #[test]
-    fn copies_keep_to_their_room_and_one_that_has_lost_a_key_has_no_position(
+    fn copies_keep_to_their_quota_and_one_that_has_lost_a_key_has_no_position(
         edits in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..120),
         deadline_ms in proptest::option::of(0..1u64 << 40),
         chunk_bytes in prop_oneof![Just(1), Just(200), Just(1 << 16)],
-        policy in proptest::sample::select(&["allkeys-lru", "volatile-lru"][..]),
-        tenths in 0..30u64,
+        policy in proptest::sample::select(&["allkeys-lru", "volatile-lru", "volatile-ttl"][..]),
+        (tenths, now_ms) in (0..30u64, 0..1u64 << 40),
     ) {
         let (store, policy) = (filled(&edits, deadline_ms), Policy::named(policy).unwrap());
         {
@@ -128,7 +128,8 @@ proptest! {
         }
         let (bytes, copy) = (store.counted_bytes() * tenths / 10, Store::new(PARTITIONS, 5, BACKLOG_BYTES));
         let file = file(&store, chunk_bytes, 1);
-        let volume = Reading::begin(&file[..]).unwrap().load(&copy, 0, Some(Room { bytes, policy })).unwrap();
+        let quota = Quota { whole_bytes: bytes, thinned_bytes: bytes / 2, policy };
+        let volume = Reading::begin(&file[..]).unwrap().load(&copy, now_ms, Some(quota)).unwrap();
         let (mut lost, mut could_go) = (0, 0);
         for id in 0..3 {
             let (before, kept) = (keys_of(&store, id), keys_of(&copy, id));
@@ -184,6 +185,29 @@ fn found(change: impl FnOnce(&mut Vec<u8>), node: NodeId, run: u64) -> Option<Re
     forget(dir.path()).unwrap();
     assert_eq!(files(), 0);
     recalled
+}
+
+#[test]
+fn keys_that_have_expired_go_first_and_by_their_deadlines_those_that_are_next() {
+    const NOW_MS: u64 = 1 << 40;
+    let (store, value) = (Store::new(PARTITIONS, 5, BACKLOG_BYTES), [0; 1000]);
+    for (id, number) in (0..3).flat_map(|id| (0..300).map(move |number| (id, number))) {
+        let (keyspace, key) = (&mut store.lock(id).keyspace, number.to_string());
+        let deadline_ms = [NOW_MS - 1, NOW_MS + 60_000, NOW_MS + 3_600_000][number % 3];
+        let value = ValueRef::String(StringRef::Bytes(&value));
+        keyspace.put(keyspace.place(key.as_bytes()), value, Some(deadline_ms), &mut Garbage::default());
+    }
+    for (policy, tenths, from_ms, count) in
+        [("allkeys-lru", 8, NOW_MS, 600), ("volatile-ttl", 5, NOW_MS + 60_001, 300)]
+    {
+        let (bytes, copy) = (store.counted_bytes() * tenths / 10, Store::new(PARTITIONS, 5, BACKLOG_BYTES));
+        let quota =
+            Quota { whole_bytes: bytes, thinned_bytes: bytes, policy: Policy::named(policy).unwrap() };
+        Reading::begin(&file(&store, 10_000, 1)[..]).unwrap().load(&copy, NOW_MS, Some(quota)).unwrap();
+        let deadlines = (0..3).flat_map(|id| keys_of(&copy, id).into_values()).map(|(_, ms)| ms);
+        assert_eq!(deadlines.filter(|ms| *ms >= Some(from_ms)).count(), count, "{policy}");
+        assert!(copy.counted_bytes() <= bytes + BACKLOG_BYTES as u64);
+    }
 }
 
 #[test]

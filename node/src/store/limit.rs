@@ -10,6 +10,7 @@
 //! copies of says so to their primaries (`tell`), and they evict for it.
 
 pub mod again;
+mod base;
 mod booking;
 mod brim;
 mod coming;
@@ -45,6 +46,7 @@ use arc_swap::ArcSwap;
 use korum_protocol::command::CommandId;
 use korum_protocol::map::PartitionId;
 
+pub use self::base::Base;
 pub use self::booking::Booking;
 use self::booking::Bookings;
 use self::brim::Brim;
@@ -161,11 +163,13 @@ enum Pace {
 }
 
 impl Limit {
-    /// Of a node that has so many bytes of data already: the rest of what is resident is what it needs itself.
+    /// Of a node that has so many bytes of data already: the rest of what is resident is what it needs itself, unless that is
+    /// more than was `foreseen` before the data was read.
     #[must_use]
-    pub fn new(data: u64) -> Self {
+    pub fn new(data: u64, foreseen: Option<Base>) -> Self {
+        let base = process::resident_bytes().saturating_sub(data);
         Self {
-            overhead: Overhead::new(process::resident_bytes().saturating_sub(data)),
+            overhead: Overhead::new(foreseen.map_or(base, |Base(bytes)| base.min(bytes))),
             is_gathering: AtomicBool::new(false),
             peak: AtomicU64::new(0),
             coming: AtomicU64::new(0),
@@ -376,13 +380,6 @@ impl Node {
             LazyLock::new(|| std::array::from_fn(|at| Policy::named(POLICIES[at])));
         ALL[self.live.policy()]
     }
-}
-
-/// What a limit leaves for data in a process that has not begun to serve, bytes. Not less than in one that has: who was
-/// full is to find room for all again.
-#[must_use]
-pub fn room_at_start(limit: u64) -> u64 {
-    limit + limit / OVER_MAX - Overhead::new(process::resident_bytes()).used(0, limit)
 }
 
 fn patience(policy: Policy) -> Duration {

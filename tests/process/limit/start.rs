@@ -42,16 +42,19 @@ fn it_never_has_more_than_the_limit_and_loses_only_what_may_go() {
 }
 
 #[test]
-fn a_collection_that_does_not_fit_goes_alone() {
-    const LIMIT: u64 = 64 << 20;
+fn a_collection_that_does_not_fit_goes_alone_and_leaves_its_room_to_others() {
+    const LIMIT: u64 = 128 << 20;
+    const KEYS: usize = 50_000;
     let _alone = alone();
     let mut cluster = Cluster::start_with(1, PARTITIONS);
-    assert_eq!(fill(&mut cluster.client(0), "k", 1_000, &[]), []);
-    repeat(&mut cluster.client(0), &[&format!("HSET large # {}", "v".repeat(2_000))], 0..50_000);
+    assert_eq!(fill(&mut cluster.client(0), "k", KEYS, &[]), []);
+    repeat(&mut cluster.client(0), &[&format!("HSET large # {}", "v".repeat(2_000))], 0..75_000);
     restart(&mut cluster, 0, &LIMIT.to_string(), "allkeys-lru");
-    assert!(resident_bytes_max(cluster.pid(0)) < LIMIT + LIMIT / 4);
-    assert!(!found(&mut cluster.client(0), "k", 1_000).contains(&false));
-    assert_eq!(keys(&mut cluster.client(0)), 1_000);
+    let (most, mut client) = (resident_bytes_max(cluster.pid(0)), cluster.client(0));
+    assert!(most < LIMIT + LIMIT / 10, "{most} bytes were resident");
+    assert_eq!(fill(&mut client, "more", 20_000, &[]), []);
+    assert!(!found(&mut client, "k", KEYS).contains(&false));
+    assert_eq!(keys(&mut client), KEYS as i64 + 20_000);
 }
 
 #[test]

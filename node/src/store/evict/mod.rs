@@ -72,9 +72,12 @@ impl Policy {
         kept as f64 / segment.entry_bytes().max(1) as f64
     }
 
-    /// Removes all keys of a range that may go; how many. No copy is told.
-    pub fn clear(self, keyspace: &mut Keyspace, range: HashRange, garbage: &mut Garbage) -> usize {
-        keyspace.remove_between(range, |entry| self.lets_go(entry.key(), entry), garbage)
+    /// Removes all keys of a range that may go, or of those all that have expired by some Unix ms; how many. No copy is told.
+    pub fn clear(self, keyspace: &mut Keyspace, range: HashRange, expired_by: Option<u64>) -> usize {
+        let goes = |entry: EntryRef<'_>| {
+            self.lets_go(entry.key(), entry) && expired_by.is_none_or(|ms| entry.is_expired(ms))
+        };
+        keyspace.remove_between(range, goes, &mut Garbage::default())
     }
 
     /// Drops what has arrived of a collection, if that may go whatever its deadline will be; whether it did.
