@@ -190,24 +190,28 @@ fn found(change: impl FnOnce(&mut Vec<u8>), node: NodeId, run: u64) -> Option<Re
 #[test]
 fn keys_that_have_expired_go_first_and_by_their_deadlines_those_that_are_next() {
     const NOW_MS: u64 = 1 << 40;
+    const DEADLINES_MS: [u64; 3] = [NOW_MS - 1, NOW_MS + 60_000, NOW_MS + 3_600_000];
     let (store, value) = (Store::new(PARTITIONS, 5, BACKLOG_BYTES), [0; 1000]);
     for (id, number) in (0..3).flat_map(|id| (0..300).map(move |number| (id, number))) {
         let (keyspace, key) = (&mut store.lock(id).keyspace, number.to_string());
-        let deadline_ms = [NOW_MS - 1, NOW_MS + 60_000, NOW_MS + 3_600_000][number % 3];
+        let deadline_ms = DEADLINES_MS[number % 3];
         let value = ValueRef::String(StringRef::Bytes(&value));
         keyspace.put(keyspace.place(key.as_bytes()), value, Some(deadline_ms), &mut Garbage::default());
     }
-    for (policy, tenths, from_ms, count) in
-        [("allkeys-lru", 8, NOW_MS, 600), ("volatile-ttl", 5, NOW_MS + 60_001, 300)]
-    {
+    let file = file(&store, 10_000, 1);
+    // How many are kept that have expired, expire soon, and later.
+    let kept = |policy, tenths| {
         let (bytes, copy) = (store.counted_bytes() * tenths / 10, Store::new(PARTITIONS, 5, BACKLOG_BYTES));
-        let quota =
-            Quota { whole_bytes: bytes, thinned_bytes: bytes, policy: Policy::named(policy).unwrap() };
-        Reading::begin(&file(&store, 10_000, 1)[..]).unwrap().load(&copy, NOW_MS, Some(quota)).unwrap();
-        let deadlines = (0..3).flat_map(|id| keys_of(&copy, id).into_values()).map(|(_, ms)| ms);
-        assert_eq!(deadlines.filter(|ms| *ms >= Some(from_ms)).count(), count, "{policy}");
+        let policy = Policy::named(policy).unwrap();
+        let quota = Quota { whole_bytes: bytes, thinned_bytes: bytes, policy };
+        Reading::begin(&file[..]).unwrap().load(&copy, NOW_MS, Some(quota)).unwrap();
         assert!(copy.counted_bytes() <= bytes + BACKLOG_BYTES as u64);
-    }
+        let keys: Vec<_> = (0..3).flat_map(|id| keys_of(&copy, id).into_values()).collect();
+        DEADLINES_MS.map(|deadline| keys.iter().filter(|(_, ms)| *ms == Some(deadline)).count())
+    };
+    assert!(matches!(kept("allkeys-lru", 8), [_, 300, 300]));
+    assert!(matches!(kept("volatile-ttl", 5), [0, _, 300]));
+    assert!(matches!(kept("volatile-ttl", 2), [0, 0, 100..300]));
 }
 
 #[test]

@@ -34,6 +34,9 @@ pub struct Quota {
     pub policy: Policy,
 }
 
+/// Where keys lie that were read together.
+type Chunk = (PartitionId, HashRange);
+
 /// Keeps a store that is being read within its quota, if it has one.
 #[derive(Default)]
 pub(super) struct Thinning {
@@ -41,7 +44,7 @@ pub(super) struct Thinning {
     /// Unix ms.
     now_ms: u64,
     /// Chunks that may have keys to lose, the latest at the end.
-    chunks: Vec<(PartitionId, HashRange)>,
+    chunks: Vec<Chunk>,
     /// So many of the first have none that expires within the horizon.
     swept: usize,
     horizon: Duration,
@@ -75,9 +78,10 @@ impl Thinning {
 
     /// A part of a collection was read. No key beyond the horizon goes for it: it may not fit even when all have gone.
     pub(super) fn note_part(&mut self, store: &Store, id: PartitionId) {
-        while let Some(policy) = self.policy_if_over(store) {
+        let Some(Quota { policy, .. }) = self.quota else { return };
+        while self.is_over(store) {
             if !self.sweep(store, policy) {
-                let drop = || usize::from(policy.drop_arriving(&mut store.lock(id).keyspace));
+                let drop = || usize::from(policy.evict_arriving(&mut store.lock(id).keyspace));
                 self.is_skipping = self.lose(store, id, drop);
                 return;
             }
@@ -87,8 +91,13 @@ impl Thinning {
     /// A chunk was read.
     pub(super) fn note_chunk(&mut self, store: &Store, id: PartitionId, range: HashRange) {
         self.is_skipping = false;
-        self.chunks.extend(self.quota.map(|_| (id, range)));
-        while let Some(policy) = self.policy_if_over(store) {
+        let Some(Quota { policy, .. }) = self.quota else { return };
+        self.chunks.push((id, range));
+        // What all earlier chunks have lost goes before any of them loses more.
+        if !self.horizon.is_zero() {
+            self.clear(store, policy, (id, range), Some(self.horizon / HORIZON_GROWTH));
+        }
+        while self.is_over(store) {
             if self.sweep(store, policy) {
                 continue;
             }
@@ -96,25 +105,29 @@ impl Thinning {
                 (self.horizon, self.swept) = (HORIZONS.0.max(self.horizon * HORIZON_GROWTH), 0);
                 continue;
             }
-            let Some((id, range)) = self.chunks.pop() else { return };
-            self.swept = self.chunks.len();
-            self.lose(store, id, || policy.clear(&mut store.lock(id).keyspace, range, None));
+            let Some(last) = self.chunks.pop() else { return };
+            self.swept -= 1;
+            self.clear(store, policy, last, None);
         }
     }
 
-    fn policy_if_over(&self, store: &Store) -> Option<Policy> {
-        let quota = self.quota?;
-        let bytes_max = if self.keys == 0 { quota.whole_bytes } else { quota.thinned_bytes };
-        (store.counted_bytes() > bytes_max).then_some(quota.policy)
+    fn is_over(&self, store: &Store) -> bool {
+        let bytes_max = |quota: Quota| if self.keys == 0 { quota.whole_bytes } else { quota.thinned_bytes };
+        self.quota.is_some_and(|quota| store.counted_bytes() > bytes_max(quota))
     }
 
     /// Removes what expires within the horizon from one more chunk; false if there is none.
     fn sweep(&mut self, store: &Store, policy: Policy) -> bool {
-        let Some(&(id, range)) = self.chunks.get(self.swept) else { return false };
+        let Some(&chunk) = self.chunks.get(self.swept) else { return false };
         self.swept += 1;
-        let until_ms = self.now_ms + self.horizon.as_millis() as u64;
-        self.lose(store, id, || policy.clear(&mut store.lock(id).keyspace, range, Some(until_ms)));
+        self.clear(store, policy, chunk, Some(self.horizon));
         true
+    }
+
+    /// Removes the keys of a chunk that may go, or those of them that expire `within` some time.
+    fn clear(&mut self, store: &Store, policy: Policy, (id, range): Chunk, within: Option<Duration>) {
+        let expired_by = within.map(|time| self.now_ms + time.as_millis() as u64);
+        self.lose(store, id, || policy.clear(&mut store.lock(id).keyspace, range, expired_by));
     }
 
     /// Has keys of a partition removed, by what tells their number; whether there were any.

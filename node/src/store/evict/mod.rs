@@ -81,7 +81,7 @@ impl Policy {
     }
 
     /// Drops what has arrived of a collection, if that may go whatever its deadline will be; whether it did.
-    pub fn drop_arriving(self, keyspace: &mut Keyspace) -> bool {
+    pub fn evict_arriving(self, keyspace: &mut Keyspace) -> bool {
         let may_go = !self.is_volatile && keyspace.arriving_key().is_some_and(|key| !is_reserved(key));
         if may_go {
             keyspace.drop_arriving(&mut Garbage::default());
