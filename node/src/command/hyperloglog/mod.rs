@@ -136,7 +136,7 @@ fn add_to_dense(call: &mut Call<'_>, place: Place<'_>, element: &[u8]) -> Result
 pub fn pfcount(call: &mut Call<'_>) {
     call.answer(|call| {
         if call.args.len() > 2 {
-            let mut registers = Registers::ZERO;
+            let mut registers = Registers::default();
             merge(call, &mut registers)?;
             call.reply.integer(estimate::count(&registers.histogram()) as i64);
             return Ok(());
@@ -180,7 +180,7 @@ fn merge(call: &mut Call<'_>, registers: &mut Registers) -> Result<bool, Stop> {
 /// `PFMERGE destination [source …]`
 pub fn pfmerge(call: &mut Call<'_>) {
     call.answer(|call| {
-        let mut registers = Registers::ZERO;
+        let mut registers = Registers::default();
         let is_dense = merge(call, &mut registers)?;
         let place = call.place(1);
         let (mut target, deadline) = match read(call, place)? {

@@ -186,86 +186,99 @@ pub fn written_runs(sketch: &[u8]) -> Vec<Run> {
     .collect()
 }
 
-/// All registers, a byte each: the form in which sketches are merged.
-pub struct Registers([u8; REGISTERS]);
+/// The registers of a dense sketch without its header, in which others are merged; none while all are zero.
+#[derive(Default)]
+pub struct Registers(Option<[Eight; REGISTERS / 8]>);
+
+/// Eight registers of a dense sketch.
+type Eight = [u8; 6];
 
 impl Registers {
-    /// Those of an empty sketch.
-    pub const ZERO: Self = Self([0; REGISTERS]);
-
     /// Each becomes at least what it is in a sketch.
     ///
     /// # Errors
     /// When a sparse one does not have as many registers as it should.
     pub fn absorb(&mut self, sketch: &[u8]) -> Result<(), Corrupted> {
-        if is_dense(sketch) {
-            // In two steps, so that the second compares many registers with one instruction.
-            let mut others = [[0; 8]; REGISTERS / 8];
-            for (eight, packed) in others.iter_mut().zip(sketch[HEADER_BYTES..].as_chunks().0) {
-                *eight = unpacked(packed);
+        let is_first = self.0.is_none();
+        let all = self.0.get_or_insert([[0; _]; _]);
+        match (is_dense(sketch), sketch[HEADER_BYTES..].as_chunks().0) {
+            (true, others) if is_first => all.copy_from_slice(others),
+            (true, others) => {
+                all.iter_mut().zip(others).for_each(|(own, other)| raise_eight(own, word(other)))
             }
-            self.0.iter_mut().zip(others.as_flattened()).for_each(|(own, other)| *own = *other.max(own));
-            return Ok(());
-        }
-        let mut first = 0;
-        for run in runs(sketch) {
-            let Run { value, length, .. } = run?;
-            if value > 0 {
-                self.0[first..first + length].iter_mut().for_each(|own| *own = value.max(*own));
+            (false, _) => {
+                let mut first = 0;
+                for run in runs(sketch) {
+                    let Run { value, length, .. } = run?;
+                    for index in (first..first + length).take_while(|_| value > 0) {
+                        raise_eight(&mut all[index / 8], u64::from(value) << (index % 8 * 6));
+                    }
+                    first += length;
+                }
             }
-            first += length;
         }
         Ok(())
     }
 
+    fn eights(&self) -> &[Eight; REGISTERS / 8] {
+        self.0.as_ref().unwrap_or(&[[0; _]; _])
+    }
+
     /// Index and value of those that are not zero.
     pub fn raised(&self) -> impl Iterator<Item = (usize, u8)> {
-        self.0.iter().copied().enumerate().filter(|(_, value)| *value > 0)
+        let eights = self.eights().iter().enumerate().filter(|(_, eight)| word(eight) != 0);
+        eights.flat_map(|(at, eight)| (8 * at..).zip(unpacked(eight))).filter(|(_, value)| *value > 0)
     }
 
     /// How many have each value.
     #[must_use]
     pub fn histogram(&self) -> Histogram {
-        tally(self.0.as_chunks().0.iter().copied())
+        tally(self.eights())
     }
 
     /// A dense sketch of them, whose header is otherwise that of `sketch`.
     #[must_use]
     pub fn to_dense(&self, sketch: &[u8]) -> Vec<u8> {
-        let mut dense = vec![0; DENSE_BYTES];
-        dense[..HEADER_BYTES].copy_from_slice(&sketch[..HEADER_BYTES]);
+        let mut dense = [&sketch[..HEADER_BYTES], self.eights().as_flattened()].concat();
         dense[4] = DENSE;
-        for (six, eight) in dense[HEADER_BYTES..].as_chunks_mut().0.iter_mut().zip(self.0.as_chunks().0) {
-            *six = packed(*eight);
-        }
         dense
     }
+}
+
+/// Eight registers as a number, the first lowest.
+#[inline]
+fn word(eight: &Eight) -> u64 {
+    let mut bytes = [0; 8];
+    bytes[..6].copy_from_slice(eight);
+    u64::from_le_bytes(bytes)
+}
+
+/// Each of eight registers becomes at least what it is in the [`word`] of others.
+#[inline]
+fn raise_eight(eight: &mut Eight, others: u64) {
+    /// The highest bit of each.
+    const HIGH: u64 = 0x8208_2082_0820;
+    let (own, differ) = (word(eight), word(eight) ^ others);
+    // Taking away the lower bits of the others borrows from no neighbour, and leaves the highest where they are not more.
+    let stay = (differ & own | !differ & ((own | HIGH) - (others & !HIGH))) & HIGH;
+    let [bytes @ .., _, _] = (others ^ differ & ((stay << 1) - (stay >> 5))).to_le_bytes();
+    *eight = bytes;
 }
 
 /// The halves of eight registers, their quarters and their eighths: bits of each, and where the lower ones of all pairs stand.
 const PARTS: [(u32, u64); 3] = [(24, 0xff_ffff), (12, 0x0fff_0000_0fff), (6, 0x003f_003f_003f_003f)];
 
-/// The eight registers in six bytes of a dense sketch: their [`PARTS`] are moved apart.
+/// Eight registers, a byte each: their [`PARTS`] are moved apart.
 #[inline]
-fn unpacked(packed: &[u8; 6]) -> [u8; 8] {
-    let mut bytes = [0; 8];
-    bytes[..6].copy_from_slice(packed);
+fn unpacked(eight: &Eight) -> [u8; 8] {
     let part = |word: u64, (bits, low): (u32, u64)| (word & low) | ((word & (low << bits)) << (bits / 3));
-    PARTS.into_iter().fold(u64::from_le_bytes(bytes), part).to_le_bytes()
-}
-
-/// The reverse of [`unpacked`].
-#[inline]
-fn packed(registers: [u8; 8]) -> [u8; 6] {
-    let join = |word: u64, (bits, low): (u32, u64)| (word & low) | ((word >> (bits / 3)) & (low << bits));
-    let [bytes @ .., _, _] = PARTS.into_iter().rfold(u64::from_le_bytes(registers), join).to_le_bytes();
-    bytes
+    PARTS.into_iter().fold(word(eight), part).to_le_bytes()
 }
 
 /// Neighbours are counted apart: most are alike, and each would wait for the sum of the one before it.
-fn tally(registers: impl Iterator<Item = [u8; 8]>) -> Histogram {
+fn tally(eights: &[Eight]) -> Histogram {
     let mut apart = [[0; VALUES]; 8];
-    for values in registers {
+    for values in eights.iter().map(unpacked) {
         apart.iter_mut().zip(values).for_each(|(counts, value)| counts[usize::from(value) % VALUES] += 1);
     }
     std::array::from_fn(|value| apart.iter().map(|counts| counts[value]).sum())
@@ -277,7 +290,7 @@ fn tally(registers: impl Iterator<Item = [u8; 8]>) -> Histogram {
 /// When a sparse one does not have as many registers as it should.
 pub fn histogram(sketch: &[u8]) -> Result<Histogram, Corrupted> {
     if is_dense(sketch) {
-        return Ok(tally(sketch[HEADER_BYTES..].as_chunks().0.iter().map(unpacked)));
+        return Ok(tally(sketch[HEADER_BYTES..].as_chunks().0));
     }
     let mut counts = [0; VALUES];
     for run in runs(sketch) {
@@ -295,7 +308,7 @@ pub fn make_dense(sketch: &mut Vec<u8>) -> Result<(), Corrupted> {
     if is_dense(sketch) {
         return Ok(());
     }
-    let mut registers = Registers::ZERO;
+    let mut registers = Registers::default();
     registers.absorb(sketch)?;
     *sketch = registers.to_dense(sketch);
     Ok(())

@@ -96,7 +96,7 @@ proptest! {
     fn merged_registers_are_the_highest_of_each(
         parts in proptest::collection::vec(proptest::collection::vec((0..100usize, 1..64u8), 0..12), 1..6),
     ) {
-        let (mut merged, mut whole) = (sketch::Registers::ZERO, Cow::from(sketch::empty()));
+        let (mut merged, mut whole) = (sketch::Registers::default(), Cow::from(sketch::empty()));
         sketch::make_dense(whole.to_mut()).unwrap();
         for raises in parts {
             let mut part = Cow::from(sketch::empty());
@@ -110,6 +110,20 @@ proptest! {
         }
         prop_assert!(merged.to_dense(&whole) == *whole);
         prop_assert_eq!(merged.histogram(), sketch::histogram(&whole).unwrap());
+    }
+
+    #[test]
+    fn dense_registers_are_merged_whatever_their_neighbours_are(parts in any::<[[u8; 12]; 3]>()) {
+        let mut empty = sketch::empty();
+        sketch::make_dense(&mut empty).unwrap();
+        let sketches = parts.map(|bytes| [&empty[..empty.len() - bytes.len()], &bytes].concat());
+        let mut registers = sketch::Registers::default();
+        sketches.iter().for_each(|part| registers.absorb(part).unwrap());
+        let merged = registers.to_dense(&empty);
+        for index in sketch::REGISTERS - 16..sketch::REGISTERS {
+            let highest = sketches.iter().map(|part| sketch::dense_register(part, index)).max();
+            prop_assert_eq!(Some(sketch::dense_register(&merged, index)), highest);
+        }
     }
 
     #[test]
