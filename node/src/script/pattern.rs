@@ -64,8 +64,7 @@ enum Retry {
 pub struct Matcher<'t, G> {
     text: &'t [u8],
     pattern: &'t [u8],
-    captures: [Capture; CAPTURES_MAX],
-    level: usize,
+    captures: SmallVec<[Capture; 4]>,
     retries: SmallVec<[Retry; 8]>,
     steps: u32,
     /// May it go on?
@@ -75,16 +74,7 @@ pub struct Matcher<'t, G> {
 impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
     /// Matches `pattern`, without the `^` in front of it, against `text`.
     pub fn new(text: &'t [u8], pattern: &'t [u8], goes_on: G) -> Self {
-        let none = Capture { start: 0, length: Length::Open };
-        Self {
-            text,
-            pattern,
-            captures: [none; CAPTURES_MAX],
-            level: 0,
-            retries: SmallVec::new(),
-            steps: 0,
-            goes_on,
-        }
+        Self { text, pattern, captures: SmallVec::new(), retries: SmallVec::new(), steps: 0, goes_on }
     }
 
     /// The end of the match that begins at `start`, if there is one.
@@ -92,7 +82,7 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
     /// # Errors
     /// When the pattern is wrong, as far as it was looked at, or when it was not to go on.
     pub fn match_at(&mut self, start: usize) -> Result<Option<usize>, Problem> {
-        self.level = 0;
+        self.captures.clear();
         self.retries.clear();
         let (mut at, mut place) = (start, 0);
         loop {
@@ -111,21 +101,40 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
     /// # Errors
     /// As [`Self::match_at`].
     pub fn find(&mut self, from: usize, is_anchored: bool) -> Result<Option<(usize, usize)>, Problem> {
-        for start in from..=self.text.len() {
+        let mut start = from;
+        while start <= self.text.len() {
+            if !is_anchored {
+                start = self.skip(start)?;
+            }
             if let Some(end) = self.match_at(start)? {
                 return Ok(Some((start, end)));
             }
             if is_anchored {
                 break;
             }
+            start += 1;
         }
         Ok(None)
+    }
+
+    /// Where a match may begin at the earliest, `from` a place of the text on: at the byte that the pattern begins with, if
+    /// it does with one, or else at the end.
+    ///
+    /// # Errors
+    /// When it was not to go on.
+    pub fn skip(&mut self, from: usize) -> Result<usize, Problem> {
+        if b"\0()%$.[".contains(&self.byte(0)) || b"?*-".contains(&self.byte(1)) {
+            return Ok(from);
+        }
+        let rest = &self.text[from..];
+        let skipped = memchr::memchr(self.byte(0), rest).unwrap_or(rest.len());
+        self.step(skipped / 64).map(|()| from + skipped)
     }
 
     /// How many captures the last match has.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.level
+        self.captures.len()
     }
 
     /// A capture of the last match, which is `start..end`; the first one is the whole match if there are none.
@@ -133,7 +142,7 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
     /// # Errors
     /// When there is no such capture, or its end did not come.
     pub fn capture(&self, number: usize, start: usize, end: usize) -> Result<Capture, &'static str> {
-        if number >= self.level {
+        if number >= self.captures.len() {
             if number > 0 {
                 return Err("invalid capture index");
             }
@@ -169,18 +178,17 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
             match (self.byte(place), self.byte(place + 1)) {
                 (0, _) => return Ok(Some(at)),
                 (b'(', next) => {
-                    if self.level >= CAPTURES_MAX {
+                    if self.captures.len() >= CAPTURES_MAX {
                         return Err(Problem::Pattern("too many captures"));
                     }
                     let is_position = next == b')';
                     let length = if is_position { Length::Position } else { Length::Open };
-                    self.captures[self.level] = Capture { start: at, length };
-                    self.level += 1;
+                    self.captures.push(Capture { start: at, length });
                     self.retries.push(Retry::Unopen);
                     place += 1 + usize::from(is_position);
                 }
                 (b')', _) => {
-                    let open = self.captures[..self.level].iter().rposition(|it| it.length == Length::Open);
+                    let open = self.captures.iter().rposition(|it| it.length == Length::Open);
                     let open = open.ok_or(Problem::Pattern("invalid pattern capture"))?;
                     self.captures[open].length = Length::Bytes(at - self.captures[open].start);
                     self.retries.push(Retry::Unclose(open));
@@ -269,7 +277,7 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
                     }
                 }
                 Retry::Without { at, next } => return Ok(Some((at, next))),
-                Retry::Unopen => self.level -= 1,
+                Retry::Unopen => drop(self.captures.pop()),
                 Retry::Unclose(open) => self.captures[open].length = Length::Open,
             }
         }
@@ -363,7 +371,8 @@ impl<'t, G: FnMut() -> bool> Matcher<'t, G> {
 
     /// `%1`: where the same as in a capture ends.
     fn repeated(&mut self, at: usize, digit: u8) -> Result<Option<usize>, Problem> {
-        let capture = usize::from(digit).checked_sub(usize::from(b'1')).filter(|&number| number < self.level);
+        let capture =
+            usize::from(digit).checked_sub(usize::from(b'1')).filter(|&number| number < self.captures.len());
         let capture = capture.map(|number| self.captures[number]);
         let Some(Capture { start, length }) = capture.filter(|it| it.length != Length::Open) else {
             return Err(Problem::Pattern("invalid capture index"));

@@ -223,8 +223,10 @@ fn gsub(stack: &Stack<'_>, watch: &Watch, guard: &Guard) -> mlua::Result<()> {
         match end {
             Some(end) if end > at => at = end,
             _ if at < text.len() => {
-                out.push(text[at]);
-                at += 1;
+                let next = if is_anchored { Ok(at + 1) } else { matcher.skip(at + 1) };
+                let next = next.map_err(|problem| error_of(lua, problem, &stop))?;
+                out.extend_from_slice(&text[at..next]);
+                at = next;
             }
             _ => break,
         }
