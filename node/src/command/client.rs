@@ -16,7 +16,7 @@ use crate::net::session::{ReplyMode, Session};
 /// Redis' text for a name that cannot be shown in a list.
 pub const INVALID_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
-/// Runs `CLIENT …` for the connection `me`.
+/// Runs `CLIENT …` for the connection `me`; but for `LIST`, which may take long ([`listed`]).
 pub fn client(
     args: Args<'_>,
     session: &mut Session,
@@ -41,7 +41,6 @@ pub fn client(
     match name.as_str() {
         "id" => reply.integer(me.id.cast_signed()),
         "info" => reply.verbatim("txt", format!("{}\n", me.line(now)).as_bytes()),
-        "list" => list(args, registry, now, reply),
         "getname" => match me.name() {
             name if name.is_empty() => reply.null(),
             name => reply.bulk(name.as_bytes()),
@@ -108,29 +107,22 @@ fn client_type(word: &[u8]) -> Result<ClientType, String> {
     }
 }
 
-fn list(args: Args<'_>, registry: &Registry, now: Tick, reply: &mut ReplyWriter<'_>) {
+/// Which clients `CLIENT LIST [TYPE type | ID id …]` tells of.
+///
+/// # Errors
+/// With the text of the error reply.
+pub fn listed(args: Args<'_>) -> Result<Filter, String> {
     let mut filter = Filter::default();
     match (args.len(), args.get(2).map(lower).as_deref()) {
         (2, _) => {}
-        (4, Some("type")) => match client_type(&args[3]) {
-            Ok(kind) => filter.kind = Some(kind),
-            Err(text) => return reply.error(&text),
-        },
+        (4, Some("type")) => filter.kind = Some(client_type(&args[3])?),
         (4.., Some("id")) => {
             let ids: Option<_> = args.tail(3).iter().map(|id| u64::try_from(integer(id)?).ok()).collect();
-            if ids.is_none() {
-                return reply.error("ERR Invalid client ID");
-            }
-            filter.ids = ids;
+            filter.ids = Some(ids.ok_or("ERR Invalid client ID")?);
         }
-        _ => return reply.error(SYNTAX),
+        _ => return Err(SYNTAX.to_owned()),
     }
-    let mut text = String::new();
-    for client in registry.select(&filter) {
-        text.push_str(&client.line(now));
-        text.push('\n');
-    }
-    reply.verbatim("txt", text.as_bytes());
+    Ok(filter)
 }
 
 fn kill(
@@ -339,7 +331,14 @@ mod tests {
         fn ask_as(&mut self, version: ProtocolVersion, words: &[&str]) -> String {
             let words = [&["client"], words].concat();
             answer_words(&words, version, |args, reply| {
-                client(args, &mut self.session, &self.places[0].client, &self.registry, Tick(0), reply);
+                if words[1] != "list" {
+                    let me = &self.places[0].client;
+                    return client(args, &mut self.session, me, &self.registry, Tick(0), reply);
+                }
+                match listed(args) {
+                    Ok(filter) => reply.integer(self.registry.select(&filter).len() as i64),
+                    Err(text) => reply.error(&text),
+                }
             })
         }
 
@@ -398,8 +397,8 @@ mod tests {
         let info = world.ask_as(Resp3, &["info"]);
         assert!(info.starts_with('=') && info.contains("txt:id=1 addr=127.0.0.1:1001"), "{info}");
         assert!(info.contains(" name=x ") && info.contains(" lib-name=redis-py "), "{info}");
-        assert_eq!(world.ask("list").matches("id=").count(), 2);
-        assert_eq!(world.ask("list id 2 7").matches("id=").count(), 1);
+        assert_eq!(world.ask("list"), ":2\r\n");
+        assert_eq!(world.ask("list id 2 7"), ":1\r\n");
         assert_eq!(world.ask("setname "), "+OK\r\n");
         assert_eq!(world.ask("getname"), "$-1\r\n");
     }

@@ -2,8 +2,8 @@
 //!
 //! For: proposals of operators, changes of users and of settings that hold for all, `SHUTDOWN`, `SWAPDB`; what goes over
 //! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO`, which counts them everywhere, `PUBSUB` and
-//! `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT KILL`
-//! and `UNBLOCK`.
+//! `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT LIST`,
+//! `KILL` and `UNBLOCK`.
 //! Not here: parsing them (`command`).
 
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ use crate::cluster::{MeetError, ReformError};
 use crate::command::outcome::Outcome;
 use crate::command::server;
 use crate::command::{client, debug, korum};
+use crate::executor::aside_if;
 use crate::node::Node;
 use korum_raft::ProposeError;
 
@@ -35,6 +36,8 @@ use korum_raft::ProposeError;
 const PROPOSE_WAIT: Duration = Duration::from_secs(5);
 /// So long a change that got no answer may take to show in the map.
 const SHOWN_WAIT: Duration = Duration::from_secs(1);
+/// The lines of so many clients take a millisecond.
+const LISTED_MAX: usize = 512;
 
 /// Must it be run between batches?
 #[must_use]
@@ -55,6 +58,7 @@ pub fn is_work(spec: &CommandSpec) -> bool {
             | CommandId::ClusterGetkeysinslot
             | CommandId::FlushDb
             | CommandId::FlushAll
+            | CommandId::ClientList
             | CommandId::ClientKill
             | CommandId::ClientUnblock
     )
@@ -73,6 +77,7 @@ fn is_for_the_cluster(id: CommandId) -> bool {
         CommandId::Info
             | CommandId::Shutdown
             | CommandId::Wait
+            | CommandId::ClientList
             | CommandId::ClientKill
             | CommandId::ClientUnblock
             | CommandId::SwapDb
@@ -121,6 +126,7 @@ pub async fn run(
             transaction::apart::run(node, spec, args, caller, asker, out).await
         }
         CommandId::Keys => keys::run(node, args, caller, asker, out).await,
+        CommandId::ClientList => list_clients(node, args, caller, out).await,
         _ => run_flat(node, spec, args, caller, asker, out.copied_mut()).await,
     }
 }
@@ -273,4 +279,16 @@ async fn tell(node: &Arc<Node>, args: &Args<'_>, caller: Caller, out: &mut Bytes
     };
     let snapshot = snapshot::info(node, caller.port, databases, info::Needs::of(&names));
     server::info(*args, &snapshot, &mut ReplyWriter::new(out, caller.version));
+}
+
+/// `CLIENT LIST …`
+async fn list_clients(node: &Node, args: &Args<'_>, caller: Caller, out: &mut Rope) {
+    let mut reply = ReplyWriter::holding(out, caller.version);
+    let (clients, now) = match client::listed(*args) {
+        Ok(filter) => (node.clients.select(&filter), node.clock().now()),
+        Err(text) => return reply.error(&text),
+    };
+    let are_many = clients.len() > LISTED_MAX;
+    let lines = move || clients.iter().map(|client| client.line(now) + "\n").collect::<String>();
+    reply.verbatim("txt", aside_if(are_many, lines).await.as_bytes());
 }
