@@ -37,7 +37,7 @@ pub mod room;
 pub mod short;
 pub mod glance;
 mod forwarded;
-mod split;
+pub mod split;
 pub mod slices;
 mod own;
 mod fan;

@@ -29,6 +29,7 @@ use crate::store::allocator::SHORT_BYTES_MAX;
 use crate::store::database::presumed;
 use crate::store::keyspace::Place;
 use crate::store::limit::Room;
+use crate::store::partitions::Store;
 use crate::store::row::{AT_ONCE, ROW_BYTES};
 
 /// What a key takes that is read in a row, with its share of the parsing.
@@ -36,8 +37,8 @@ const READ: Duration = Duration::from_nanos(400);
 /// The same of one that is written.
 const WRITE: Duration = Duration::from_nanos(800);
 
-/// Fewer keys gain nothing by being fetched together: the first one was with those of the commands around it.
-const WARMED_MIN: usize = 3;
+/// So few keys gain nothing by being fetched together: they are with those of the commands around them.
+pub const KEYS_AHEAD_MAX: usize = 2;
 
 /// Splits the opened command, whose keys are in different slots.
 pub(super) fn split(
@@ -121,7 +122,7 @@ impl Whole<'_> {
     /// Reads or writes keys as a row of `GET`s or `SET`s would (`short`), up to the first of which that is not possible;
     /// how many those are.
     fn run_row(&self, batch: &mut Batch, keys: &[Key]) -> usize {
-        let (places, is_write) = (self.places_here(keys), self.is_write());
+        let (places, is_write) = (self.places_here(keys, Store::fetch), self.is_write());
         let may_run = batch.takes_short_rows(self.caller) && (!is_write || self.may_write_row(batch, keys));
         // Held in any case, which brings the keys nearer.
         let mut row = self.node.store().hold(&places, is_write);
@@ -178,8 +179,8 @@ impl Whole<'_> {
             if self.spec.id == CommandId::MSet {
                 done = self.run_row(batch, keys);
                 batch.discard_garbage(self.node);
-            } else if keys.len() >= WARMED_MIN {
-                self.node.store().warm(&self.places_here(keys), self.is_write());
+            } else if keys.len() > KEYS_AHEAD_MAX {
+                self.node.store().warm(&self.places_here(keys, Store::fetch_for_any), self.is_write());
             }
             for &key in &keys[done..] {
                 if !self.run(batch, key) {
@@ -242,11 +243,11 @@ impl Whole<'_> {
         self.view.row(key.partition).primary == Some(self.node.id())
     }
 
-    /// Where those keys stand that this node serves; their partitions are asked for.
-    fn places_here(&self, keys: &[Key]) -> Places {
+    /// Where those keys stand that this node serves; their partitions are asked for by `fetch`.
+    fn places_here(&self, keys: &[Key], fetch: impl Fn(&Store, PartitionId, bool)) -> Places {
         let store = self.node.store();
         let place = |key: &Key| {
-            store.fetch(key.partition, self.is_write());
+            fetch(store, key.partition, self.is_write());
             (key.partition, store.presumed_position(self.caller.database, &self.args[key.at]))
         };
         keys.iter().filter(|key| self.is_here(**key)).map(place).collect()

@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 
 use crate::dispatch::plain::is_plain;
 use crate::dispatch::short::{Requests, fetch_route};
+use crate::dispatch::split::KEYS_AHEAD_MAX;
 use crate::node::Node;
 use crate::store::HashPosition;
 use crate::store::allocator::SHORT_BYTES_MAX;
@@ -135,24 +136,32 @@ impl Ahead {
         self.at == 0 && !self.heads.is_empty()
     }
 
-    /// Where the first keys of the requests stand that this node serves, most likely; their routes are asked for meanwhile.
-    /// `input` is what was parsed.
-    pub(super) fn keys(
+    /// Adds where the first keys of the requests stand that this node serves, most likely; their routes and partitions are
+    /// asked for meanwhile. `input` is what was parsed. True if one of them may be written.
+    pub(super) fn name_keys(
         &self,
         input: &[u8],
         database: u8,
         view: &View,
         node: &Node,
-    ) -> impl Iterator<Item = (PartitionId, HashPosition)> {
-        self.heads.iter().filter_map(move |head| {
-            let key = self.words[head.words.clone()?].get(likely_key(head.spec?)?)?;
-            let key = &input[head.start + key.start..head.start + key.end];
-            let partition = view.partition_of_slot(head.slot.unwrap_or_else(|| slot_of(key)));
-            fetch_route(view, partition);
-            node.store()
-                .is_served(partition)
-                .then(|| (partition, node.store().presumed_position(database, key)))
-        })
+        places: &mut impl Extend<(PartitionId, HashPosition)>,
+    ) -> bool {
+        let (store, mut are_written) = (node.store(), false);
+        for head in &self.heads {
+            let (Some(spec), Some(words)) = (head.spec, head.words.clone()) else { continue };
+            let is_written = !spec.flags.contains(Flags::READONLY);
+            for key in self.words[words.clone()].get(likely_keys(spec, words.len())).unwrap_or_default() {
+                let key = &input[head.start + key.start..head.start + key.end];
+                let partition = view.partition_of_slot(head.slot.unwrap_or_else(|| slot_of(key)));
+                fetch_route(view, partition);
+                if store.is_served(partition) {
+                    store.fetch_for_any(partition, is_written);
+                    places.extend([(partition, store.presumed_position(database, key))]);
+                    are_written |= is_written;
+                }
+            }
+        }
+        are_written
     }
 
     /// So many requests that it is worth while to bring nearer what they will touch.
@@ -165,9 +174,9 @@ impl Ahead {
         if !self.is_row() {
             return;
         }
-        let wanted: SmallVec<[_; AT_ONCE]> = self.keys(input, database, view, node).collect();
-        let is_write = |head: &Head| head.spec.is_some_and(|spec| spec.flags.contains(Flags::WRITE));
-        node.store().warm(&wanted, self.heads.iter().any(is_write));
+        let mut wanted = SmallVec::<[_; KEYS_AHEAD_MAX * AT_ONCE]>::new();
+        let are_written = self.name_keys(input, database, view, node, &mut wanted);
+        node.store().warm(&wanted, are_written);
     }
 
     /// Takes what is next. Not to be called when there is nothing.
@@ -206,12 +215,16 @@ impl Ahead {
     }
 }
 
-/// The argument at which the first key of such a command most likely stands.
-fn likely_key(spec: &CommandSpec) -> Option<usize> {
+/// Where the first keys of such a command most likely stand, of so many arguments.
+fn likely_keys(spec: &CommandSpec, arguments: usize) -> Range<usize> {
     use CommandId::*;
     match spec.id {
-        Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => Some(3),
-        _ => (spec.first_key == 1 && spec.flags.intersects(Flags::READONLY.union(Flags::WRITE))).then_some(1),
+        Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => 3..4,
+        KorumEval | KorumEvalRo => 6..7,
+        KorumFCall | KorumFCallRo => 5..6,
+        Del | Unlink | Exists | Touch | MGet if arguments <= 1 + KEYS_AHEAD_MAX => 1..arguments,
+        _ if spec.first_key == 1 && spec.flags.intersects(Flags::READONLY.union(Flags::WRITE)) => 1..2,
+        _ => 0..0,
     }
 }
 

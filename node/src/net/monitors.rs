@@ -11,8 +11,8 @@ use korum_protocol::command::{CommandId, CommandSpec, Flags, Group};
 use korum_protocol::resp::{Args, ProtocolVersion};
 
 use super::clients::{Client, Flag};
-use super::outbox::{Frame, Limits};
-use crate::env::Tick;
+use super::herald::Fanout;
+use super::outbox::Frame;
 
 /// Bytes of a command that are shown; more than a line is worth reading.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -59,8 +59,7 @@ impl Monitors {
         args: &Args<'_>,
         who: &Client,
         wall_us: u64,
-        limits: &Limits,
-        now: Tick,
+        mut fanout: Fanout<'_>,
     ) {
         // Scripts skip it in Redis' table, and are shown all the same; what they call is not.
         let skips = spec.flags.contains(Flags::SKIP_MONITOR) && spec.group != Group::Scripting;
@@ -72,7 +71,7 @@ impl Monitors {
         for client in self.clients.read().unwrap_or_else(PoisonError::into_inner).iter() {
             // Who stops watching does not see that.
             if spec.id != CommandId::Reset || client.id != who.id {
-                client.push(frame.clone(), limits, now);
+                fanout.push(client, frame.clone());
             }
         }
     }

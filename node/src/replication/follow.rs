@@ -274,6 +274,7 @@ fn warm(store: &Store, view: &View, mut messages: &[u8]) -> usize {
         && let Some(key) = Effect::decode(&mut bytes).ok().and_then(|effect| effect.key())
     {
         near::fetch(view.row(partition), size_of::<Row>());
+        store.fetch_for_any(partition, true);
         wanted.push((partition, store.position(key)));
     }
     store.warm(&wanted, true);

@@ -3,6 +3,8 @@
 //! For: telling the processor what will be read, so that it is on its way while other things are done. Nothing waits for
 //! it, nothing is changed, and on a processor that is not told this way nothing happens.
 //! Not here: when that is worth while (`row`).
+//!
+//! Of some hundred lines that are asked for in one go, a processor may drop many (AMD's Zen 5 does).
 
 /// What a processor's caches move at once, bytes.
 pub(super) const LINE_BYTES: usize = 64;

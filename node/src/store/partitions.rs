@@ -207,13 +207,20 @@ impl Store {
         }
     }
 
+    /// The same for a command of any kind. That is many lines: ask while the next key is hashed, not for a row at once.
+    #[inline]
+    pub fn fetch_for_any(&self, id: PartitionId, is_written: bool) {
+        if is_written { self.fetch_whole(id) } else { self.fetch_front(id) }
+    }
+
     /// Asks for what a short write changes, and any other read looks at: how far the partition has come, and how large it is.
     #[inline]
-    pub(super) fn fetch_front(&self, id: PartitionId) {
+    fn fetch_front(&self, id: PartitionId) {
         near::fetch(&raw const self.partitions[usize::from(id)], KEYSPACE_AT + KEYSPACE_WRITTEN_BYTES);
     }
 
     /// Asks for all of a partition: counting its memory looks everywhere.
+    #[inline]
     pub(super) fn fetch_whole(&self, id: PartitionId) {
         near::fetch(&raw const self.partitions[usize::from(id)], size_of::<Locked>());
     }

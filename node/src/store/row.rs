@@ -39,12 +39,10 @@ impl Store {
         row
     }
 
-    /// Brings nearer what leads to these places, for commands that take their locks themselves.
+    /// Brings nearer what leads to these places, for commands that take their locks themselves. Their partitions were asked
+    /// for already ([`Self::fetch_for_any`]).
     pub fn warm(&self, wanted: &[(PartitionId, HashPosition)], are_written: bool) {
-        wanted
-            .iter()
-            .for_each(|&(id, _)| if are_written { self.fetch_whole(id) } else { self.fetch_front(id) });
-        drop(self.hold(wanted, are_written));
+        wanted.chunks(AT_ONCE).for_each(|row| drop(self.hold(row, are_written)));
     }
 
     /// Brings nearer how a row of partitions from `first` on begins, for who is about to pass all entries of those that

@@ -20,14 +20,7 @@ impl Client {
         self.outbox().is_some_and(|outbox| !outbox.is_empty())
     }
 
-    /// Hands a message to its connection, or closes that, if too much waits.
-    pub fn push(&self, frame: Frame, limits: &Limits, now: Tick) {
-        if self.append(frame, limits, now) == Appended::First {
-            self.wake();
-        }
-    }
-
-    /// The same for who wakes it, if that has to be.
+    /// Hands a message to its connection, which the caller wakes if that has to be; or closes it, if too much waits.
     pub(in crate::net) fn append(&self, frame: Frame, limits: &Limits, now: Tick) -> Appended {
         let appended = self.outbox.get_or_init(Box::default).append(frame, limits, now);
         if appended == Appended::Overrun {

@@ -33,7 +33,6 @@ use crate::executor::{lock, worker_number};
 use crate::net::clients::Client;
 use crate::node::Node;
 use crate::store::HashPosition;
-use crate::store::row::AT_ONCE;
 
 /// Connections that read in one round: what their keys lead to fits in the caches of a core, and tokio lets a task read so often.
 const MEMBERS_MAX: usize = 64;
@@ -356,11 +355,11 @@ impl Round {
     fn warm(&mut self, node: &Node) {
         let runs = |member: &&mut Member| matches!(member.due, Due::Run);
         if self.members.iter_mut().filter(runs).nth(1).is_some() {
-            let view = node.view_guard();
+            let (view, mut are_written) = (node.view_guard(), false);
             for member in self.members.iter_mut().filter(runs) {
-                member.connection.name_keys(&view, &mut self.keys);
+                are_written |= member.connection.name_keys(&view, &mut self.keys);
             }
-            self.keys.chunks(AT_ONCE).for_each(|row| node.store().warm(row, false));
+            node.store().warm(&self.keys, are_written);
             self.keys.clear();
         }
     }

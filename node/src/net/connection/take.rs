@@ -51,20 +51,20 @@ enum Fate {
 }
 
 impl Connection {
-    /// Adds where the keys of the requests that have come stand, unless those are a row, which is worth it alone.
-    pub(super) fn name_keys(&mut self, view: &View, keys: &mut Vec<(PartitionId, HashPosition)>) {
-        let mut requests = short::Requests::new();
+    /// Adds where the keys of the requests that have come stand, unless those are a row, which is worth it alone. True if
+    /// one of them may be written.
+    pub(super) fn name_keys(&mut self, view: &View, keys: &mut Vec<(PartitionId, HashPosition)>) -> bool {
+        let (database, mut requests) = (self.session.database, short::Requests::new());
         short_requests(&self.input, 0, WORTH_IT, &mut requests);
         if requests.len() >= WORTH_IT {
-            return;
+            return false;
         }
         if !requests.is_empty() {
-            return keys.extend(short::places_here(&requests, self.session.database, &self.node, view));
+            keys.extend(short::places_here(&requests, database, &self.node, view));
+            return requests.iter().any(|(_, request)| request.value.is_some());
         }
         self.ahead.parse(&mut self.parser, &self.input);
-        if !self.ahead.is_row() {
-            keys.extend(self.ahead.keys(&self.input, self.session.database, view, &self.node));
-        }
+        !self.ahead.is_row() && self.ahead.name_keys(&self.input, database, view, &self.node, keys)
     }
 
     /// Runs what is in the input buffer, as far as it goes at once. `began`: a look at the clock a moment ago.
@@ -446,8 +446,7 @@ impl Connection {
         let monitors = &self.node.clients.monitors;
         let is_secret = matches!(spec.id, CommandId::Auth | CommandId::Hello);
         if monitors.has_any() && !is_secret {
-            let (clock, limits) = (self.node.clock(), self.node.live.pubsub_limits());
-            monitors.show(spec, args, &self.place.client, clock.wall_us(), &limits, clock.now());
+            monitors.show(spec, args, &self.place.client, self.node.clock().wall_us(), self.node.fanout());
         }
     }
 
