@@ -53,21 +53,30 @@ pub fn text(number: f64) -> CompactString {
     let is_plain = shortest[..shortest.len() - decimals].ends_with('.');
     // With one decimal more it is exact and ends in 5: that tie was rounded to even, Redis mostly rounds it up.
     let is_tie = (number * 2_f64.powi(decimals as i32)).fract().abs() == 0.5;
-    if is_plain && !is_tie && (decimals < 7 || (1e-3..1e4).contains(&number.abs())) {
-        shortest
-    } else {
-        laid_out(number)
+    if !is_plain || is_tie {
+        return laid_out(number);
     }
+    if decimals < 7 || (1e-3..1e4).contains(&number.abs()) {
+        return shortest;
+    }
+    let mut digits = CompactString::default();
+    shortest.trim_start_matches(['-', '0', '.']).split('.').for_each(|part| digits.push_str(part));
+    signed(number, with_exponent(&digits, digits.len() as i32 - decimals as i32 - 1))
 }
 
-/// The same in several times as long, also for one that may have an exponent.
+/// The same in several times as long, for any number.
 fn laid_out(number: f64) -> CompactString {
     let scientific = format_compact!("{:e}", number.abs());
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
     let digits: CompactString = mantissa.split('.').collect();
-    let sign = if number < 0.0 { "-" } else { "" };
-    format_compact!("{sign}{}", layout(&digits, exponent))
+    signed(number, layout(&digits, exponent.parse().unwrap_or(0)))
+}
+
+fn signed(number: f64, mut text: CompactString) -> CompactString {
+    if number < 0.0 {
+        text.insert(0, '-');
+    }
+    text
 }
 
 /// Lays out `d.ddd × 10^exponent` as Redis' `fpconv` does.
@@ -87,10 +96,15 @@ fn layout(digits: &str, exponent: i32) -> CompactString {
             format_compact!("{whole}.{fraction}")
         };
     }
+    with_exponent(digits, exponent)
+}
+
+/// `d.ddde+x`
+fn with_exponent(digits: &str, exponent: i32) -> CompactString {
     let (first, rest) = digits.split_at(1);
     let point = if rest.is_empty() { "" } else { "." };
-    let sign = if exponent < 0 { '-' } else { '+' };
-    format_compact!("{first}{point}{rest}e{sign}{}", exponent.unsigned_abs())
+    let sign = if exponent < 0 { "e-" } else { "e+" };
+    CompactString::from_iter([first, point, rest, sign, &exponent.unsigned_abs().to_compact_string()])
 }
 
 #[cfg(test)]
