@@ -5,7 +5,7 @@
 
 use korum_protocol::limits::BULK_BYTES_MAX;
 
-use super::allocator::SHORT_BYTES_MAX;
+use super::allocator::{SHORT_BYTES_MAX, roomy};
 use super::collection::{Change, Collection};
 use super::entry::Taken;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
@@ -141,7 +141,10 @@ impl Keyspace {
 
     /// Appends to a string; a missing key is created.
     pub fn append(&mut self, place: Place<'_>, tail: &[u8]) {
-        self.edit_string(place, |bytes| bytes.extend_from_slice(tail));
+        self.edit_string(place, |bytes| {
+            make_room(bytes, bytes.len() + tail.len());
+            bytes.extend_from_slice(tail);
+        });
     }
 
     /// Writes into a string from `offset` on, after zeros where it is shorter; a missing key is created.
@@ -153,6 +156,7 @@ impl Keyspace {
         }
         self.edit_string(place, |bytes| {
             if bytes.len() < end {
+                make_room(bytes, end);
                 bytes.resize(end, 0);
             }
             bytes[offset..end].copy_from_slice(new);
@@ -186,5 +190,14 @@ impl Keyspace {
             }
         });
         self.set_access(place, second);
+    }
+}
+
+/// Gives a string that grows room for so many bytes, and for up to a quarter more: doubled ones would be a third empty.
+fn make_room(string: &mut Vec<u8>, bytes: usize) {
+    if bytes > string.capacity() {
+        let len = string.len();
+        let wanted = if bytes <= SHORT_BYTES_MAX { bytes } else { bytes.max(len + len / 4) };
+        string.reserve_exact(roomy(wanted) - len);
     }
 }
