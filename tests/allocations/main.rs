@@ -61,6 +61,7 @@ const AT_THE_PRIMARY: &[&str] = &[
     "LPUSH list a; BLPOP list 0.5",
     "BLMOVE list list LEFT RIGHT 0",
     "ZADD sorted -1 a; BZPOPMIN sorted 0",
+    "XADD stream MAXLEN ~ 10 * a b; XREADGROUP GROUP g c BLOCK 0 NOACK STREAMS stream >",
     "WATCH n; MULTI; INCR n; EXEC",
 ];
 const FILLED: &str = "SET f 100.25; HSET hash name a-value-that-stays-as-it-is; RPUSH list these nine items stay here and only go round; \

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::{alone, wait};
 
 use crate::delivery::deliver;
@@ -107,6 +107,23 @@ fn the_first_key_that_has_something_is_taken_from() {
             (begun.elapsed(), Duration::from_millis(800))
         });
     }
+}
+
+#[test]
+fn keys_of_the_node_that_is_asked_are_taken_from_in_their_order_within_a_pipeline() {
+    let cluster = Cluster::start(1);
+    let mut client = cluster.client(0);
+    let pushes = ["RPUSH low 1", "RPUSH high 2", "SET text 3", "ZADD sorted 1 4"];
+    let pops =
+        ["BLPOP none high low 0", "BLPOP none text low 0", "BRPOP high low text 0", "BZPOPMIN none sorted 0"];
+    let lines = [&pushes[..], &pops, &["BLPOP none high low 0.01", "DBSIZE"]].concat();
+    client.send(&lines.iter().flat_map(|line| request(line)).collect::<Vec<_>>()).expect("sent");
+    let replies: Vec<_> = lines.iter().map(|_| client.reply().expect("a reply")).collect();
+    let [first, wrong, second, third, nothing, left] = &replies[pushes.len()..] else { panic!("six") };
+    let taken = [("high", "2"), ("low", "1"), ("sorted", "4")].map(|(key, item)| (key.into(), item.into()));
+    assert_eq!([first, second, third].map(pair), taken);
+    assert!(wrong.error().is_some_and(|text| text.starts_with("WRONGTYPE")));
+    assert_eq!((nothing, left), (&Reply::Null, &Reply::Integer(1)));
 }
 
 #[test]

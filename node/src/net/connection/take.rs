@@ -293,7 +293,7 @@ impl Connection {
                 Fate::Left(After::Continue)
             }
             Ok(spec)
-                if at_once::is_tried(spec.id, length)
+                if at_once::is_tried(spec.id, args, length)
                     && self.run_at_once(view, spec, range.clone(), args, caller) =>
             {
                 Fate::Run(Some(spec.full_name))
