@@ -1,27 +1,50 @@
 """What a key costs: resident bytes above key and value; fragmentation; what goes back to the system.
 
-Each server is filled with keys of 16 bytes, with small and larger values, with and without a deadline.
+Each server is filled with keys of 16 bytes, with small and larger values, with and without a deadline; and with
+collections of the kinds that applications keep by the thousand.
 Resident memory is what the process has of its own (RssAnon), less what it had when it was empty.
 """
 
 import collections
 import itertools
+import random
 import time
+import uuid
 
 from bench import load
 from bench.report import Report, median, ratio
 from bench.servers import wait_for
+from local import Problem
+from resp import Connection, ReplyError, encode
 
 KEY_BYTES = 16
 ROUNDS_SIZES = ("20..60", "100..200", "30..400", "10..30", "64..64")
 DAY_MS = 86_400_000
+NOW_MS = 1_800_000_000_000
+
+# The command that makes each, its number of items, and the arguments of one of them, by chance and by its number.
+COLLECTIONS = {
+    "list of 100 ids of 19 digits": ("RPUSH", 100, lambda chance, at: [10**18 + chance.randrange(10**18)]),
+    "list of 800 ids of 9 digits": ("RPUSH", 800, lambda chance, at: [chance.randrange(10**8, 10**9)]),
+    "list of 20 texts of 300 B": ("RPUSH", 20, lambda chance, at: ["v" * 300]),
+    "hash of 8 fields of 20 B": ("HSET", 8, lambda chance, at: [f"field{at}", "v" * 20]),
+    "hash of 20 ids with times": ("HSET", 20, lambda chance, at: [chance.randrange(10**9), NOW_MS + at]),
+    "hash of 500 ids with counts": ("HSET", 500, lambda chance, at: [100_000 + at, chance.randrange(1000)]),
+    "set of 500 ids": ("SADD", 500, lambda chance, at: [1000 * at]),
+    "set of 100 UUIDs": ("SADD", 100, lambda chance, at: [uuid.UUID(int=chance.getrandbits(128)).urn[9:]]),
+    "sorted set of 100 ids with points": ("ZADD", 100, lambda chance, at: [chance.randrange(1000), 10**6 + at]),
+    "sorted set of 100 times": ("ZADD", 100, lambda chance, at: [NOW_MS + at, 1000 * NOW_MS + at]),
+    "sorted set of 1000 ids with times": ("ZADD", 1000, lambda chance, at: [NOW_MS + at, 10**8 + at]),
+}
 
 
 def add_arguments(parser):
     parser.add_argument("--counts", type=int, nargs="+", default=[1_000_000, 5_000_000], help="keys, ascending")
     parser.add_argument("--sizes", type=int, nargs="+", default=[8, 64], help="bytes of values")
-    parser.add_argument("--part", choices=("all", "bytes", "fragmentation"), default="all")
+    parser.add_argument("--part", choices=("all", "bytes", "collections", "fragmentation"), default="all")
     parser.add_argument("--rounds", type=int, default=1, help="fresh servers for the bytes of each kind of key; medians are shown")
+    parser.add_argument("--collections", default="", metavar="TEXT", help="only the kinds with this in their names")
+    parser.add_argument("--collection-mib", type=float, default=200, help="of requests that fill a server with one kind")
     parser.add_argument("--refills", type=int, default=10, help="how often half of the keys are deleted and written again")
     parser.add_argument("--refill-keys", type=int, default=1_000_000, help="keys of the part about fragmentation")
     parser.add_argument("--settle", type=float, default=1.0, help="seconds from filling to measuring")
@@ -30,10 +53,9 @@ def add_arguments(parser):
 
 def run(bench, options):
     report = Report(options.json, bench.versions("theirs"))
-    if options.part != "fragmentation":
-        per_key(bench, options, report)
-    if options.part != "bytes":
-        fragmentation(bench, options, report)
+    for name, part in (("bytes", per_key), ("collections", per_item), ("fragmentation", fragmentation)):
+        if options.part in ("all", name):
+            part(bench, options, report)
 
 
 def starters(bench):
@@ -63,6 +85,40 @@ def per_key(bench, options, report):
         table.append([f"{size} B{', deadline' if px else ''}, {count:,} keys", median(theirs), median(ours),
                       ratio(median(ours), median(theirs)), max(ours)])
     report.table("resident bytes per key above key and value", ["values", *names, "ratio", "korum at most"], table)
+
+
+def per_item(bench, options, report):
+    """Fills fresh servers with one kind of collection after the other."""
+    table = []
+    for kind, (command, items, item) in COLLECTIONS.items():
+        if options.collections not in kind:
+            continue
+        chance = random.Random(0)
+        request = encode([command, "key:########", *(word for at in range(items) for word in item(chance, at))])
+        count = max(1, int(options.collection_mib * (1 << 20)) // len(request))
+        found = collections.defaultdict(list)
+        for _, start in itertools.product(range(options.rounds), starters(bench)):
+            server = start()
+            empty = server.resident_bytes()
+            fill_with(server, request, count)
+            time.sleep(options.settle)
+            found[server.name].append((server.resident_bytes() - empty) / count / items)
+            bench.end_last()
+        theirs, ours = map(median, found.values())
+        table.append([kind, theirs, ours, ratio(ours, theirs)])
+    report.table("resident bytes per item of a collection, with its share of the key", ["", *found, "ratio"], table)
+
+
+def fill_with(server, request, count):
+    """Sends a request for so many keys, whose numbers take the place of its first eight `#`."""
+    front, back = request.split(b"#" * 8, 1)
+    with Connection(server.ports[0], timeout=30) as connection:
+        for first in range(0, count, 100):
+            numbers = range(first, min(count, first + 100))
+            connection.send(b"".join(b"%b%08d%b" % (front, number, back) for number in numbers))
+            for reply in (connection.read() for _ in numbers):
+                if isinstance(reply, ReplyError):
+                    raise Problem(f"{server.name}: {reply}")
 
 
 def fragmentation(bench, options, report):
