@@ -96,7 +96,7 @@ impl Allowance {
             copied += around;
             match item {
                 Item::Held(bytes) if reply.holds() => held += bytes.len(),
-                Item::Held(_) | Item::Plain(_) => copied += item.len(),
+                _ => copied += item.len(),
             }
             let taken = if self.is_for_script {
                 SCRIPT_TIMES * copied + SCRIPT_AROUND_BYTES * before

@@ -83,7 +83,7 @@ pub fn hget(call: &mut Call<'_>) {
     call.answer(|call| {
         let (place, field) = (call.place(1), call.arg(2));
         let (hash, reply) = call.read_beside::<Hash>(place)?;
-        reply_item(reply, hash.and_then(|hash| hash.item(field)));
+        reply_item(reply, hash.and_then(|hash| hash.get(field)));
         Ok(())
     });
 }
@@ -93,7 +93,7 @@ pub fn hmget(call: &mut Call<'_>) {
     call.answer(|call| {
         let (place, args, longest) = (call.place(1), call.args, call.allowance.longest());
         let (hash, reply) = call.read_beside::<Hash>(place)?;
-        let items = args.iter().skip(2).map(|field| hash.and_then(|hash| hash.item(field)));
+        let items = args.iter().skip(2).map(|field| hash.and_then(|hash| hash.get(field)));
         reply_items(reply, longest, args.len() - 2, items)
     });
 }
@@ -106,8 +106,8 @@ pub fn hgetall(call: &mut Call<'_>) {
         let count = hash.found.map_or(0, HashRef::len);
         hash.answer(count, move |hash, reply| {
             reply.map(count);
-            for (field, value) in hash.into_iter().flat_map(HashRef::items) {
-                reply.bulk(field);
+            for (field, value) in hash.into_iter().flat_map(HashRef::iter) {
+                reply.bulk(&field);
                 reply_item(reply, value);
             }
         });
@@ -117,7 +117,7 @@ pub fn hgetall(call: &mut Call<'_>) {
 
 /// `HKEYS key`
 pub fn hkeys(call: &mut Call<'_>) {
-    list(call, |(field, _)| Item::Plain(field));
+    list(call, |(field, _)| field);
 }
 
 /// `HVALS key`
@@ -126,7 +126,7 @@ pub fn hvals(call: &mut Call<'_>) {
 }
 
 /// Takes a field or its value from the two.
-type Part = for<'h> fn((&'h [u8], Item<'h>)) -> Item<'h>;
+type Part = for<'h> fn((Item<'h>, Item<'h>)) -> Item<'h>;
 
 fn list(call: &mut Call<'_>, part: Part) {
     call.answer(|call| {
@@ -135,7 +135,7 @@ fn list(call: &mut Call<'_>, part: Part) {
         let count = hash.found.map_or(0, HashRef::len);
         hash.answer(count, move |hash, reply| {
             reply.array(count);
-            hash.into_iter().flat_map(HashRef::items).for_each(|pair| reply_item(reply, part(pair)));
+            hash.into_iter().flat_map(HashRef::iter).for_each(|pair| reply_item(reply, part(pair)));
         });
         Ok(())
     });
@@ -153,7 +153,7 @@ pub fn hexists(call: &mut Call<'_>) {
 
 /// `HSTRLEN key field`
 pub fn hstrlen(call: &mut Call<'_>) {
-    count(call, |field, hash| hash.get(field).map_or(0, <[u8]>::len));
+    count(call, |field, hash| hash.get(field).map_or(0, |value| value.len()));
 }
 
 /// Answers a number about a hash and the field at argument 2, if there is one; 0 for a missing hash.
@@ -211,7 +211,7 @@ pub fn hincrby(call: &mut Call<'_>) {
         let increment = integer(call.arg(3))?;
         let old = match call.read_collection::<Hash>(place)?.and_then(|hash| hash.get(field)) {
             None => 0,
-            Some(value) => text::parse(value).ok_or("ERR hash value is not an integer")?,
+            Some(value) => text::parse(&value).ok_or("ERR hash value is not an integer")?,
         };
         let new = old.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
         set_kept(call, field, decimal(new, &mut [0; 20]))?;
@@ -231,7 +231,7 @@ pub fn hincrbyfloat(call: &mut Call<'_>) {
         }
         let old = match call.read_collection::<Hash>(place)?.and_then(|hash| hash.get(field)) {
             None => LongDouble::ZERO,
-            Some(value) => LongDouble::parse(value).ok_or("ERR hash value is not a float")?,
+            Some(value) => LongDouble::parse(&value).ok_or("ERR hash value is not a float")?,
         };
         let new = old.plus(increment).ok_or("ERR increment would produce NaN or Infinity")?;
         let value = new.to_text();
@@ -250,7 +250,7 @@ pub fn hscan(call: &mut Call<'_>) {
         let items_each = if options.no_values { 1 } else { 2 };
         reply_head(reply, scan.next, items_each * found.len());
         for (field, value) in found {
-            reply.bulk(field);
+            reply.bulk(&field);
             if !options.no_values {
                 reply_item(reply, value);
             }

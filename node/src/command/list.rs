@@ -72,14 +72,14 @@ impl End {
 
     /// All items, from this end on.
     fn items(self, list: ListRef<'_>) -> impl Iterator<Item = Item<'_>> {
-        let mut items = list.items();
+        let mut items = list.iter();
         std::iter::from_fn(move || if self == Self::Front { items.next() } else { items.next_back() })
     }
 
     fn item(self, list: ListRef<'_>) -> Option<Item<'_>> {
         match self {
-            Self::Front => list.item(0),
-            Self::Back => list.item(list.len().wrapping_sub(1)),
+            Self::Front => list.get(0),
+            Self::Back => list.get(list.len().wrapping_sub(1)),
         }
     }
 }
@@ -234,7 +234,7 @@ pub fn lindex(call: &mut Call<'_>) {
             reply.null();
             return Ok(());
         };
-        reply_item(reply, place_of(integer(index)?, list.len()).and_then(|index| list.item(index)));
+        reply_item(reply, place_of(integer(index)?, list.len()).and_then(|index| list.get(index)));
         Ok(())
     });
 }
@@ -245,7 +245,7 @@ pub fn lset(call: &mut Call<'_>) {
         let (place, index, item) = (call.place(1), call.arg(2), call.arg(3));
         let list = call.read_collection::<List>(place)?.ok_or("ERR no such key")?;
         let index = place_of(integer(index)?, list.len()).ok_or("ERR index out of range")?;
-        if list.get(index) != Some(item) {
+        if list.get(index) != Some(item.into()) {
             call.change(place, Change::List(ListChange::Set { index, item: item.into() }));
         }
         call.notify(Classes::LIST, "lset", place);

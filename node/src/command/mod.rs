@@ -408,8 +408,8 @@ fn reply_long_string(call: &mut Call<'_>, place: Place<'_>) {
 #[inline]
 fn reply_item<'i>(reply: &mut ReplyWriter<'_>, item: impl Into<Option<Item<'i>>>) {
     match item.into() {
-        Some(Item::Plain(bytes)) => reply.bulk(bytes),
         Some(Item::Held(bytes)) => reply.bulk_held(bytes),
+        Some(item) => reply.bulk(&item),
         None => reply.null(),
     }
 }

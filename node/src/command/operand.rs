@@ -3,12 +3,11 @@
 //! For: what both kinds are asked alike, how much of them is looked at, and finding what is in none of many.
 //! Not here: the commands (`set::algebra`, `sorted_set::algebra`), weights.
 
-use std::borrow::Cow;
 use std::collections::HashSet;
 
 use ahash::RandomState;
 
-use crate::store::{SetRef, SortedSetRef, StringRef, Value, ValueRef};
+use crate::store::{Item, SetRef, SortedSetRef, Value, ValueRef};
 
 /// To gather a member takes as long as so many questions for one.
 const GATHERED_TIMES: usize = 4;
@@ -63,15 +62,15 @@ impl<'s> Operand<'s> {
     }
 
     /// All members with their scores.
-    pub(super) fn iter(self) -> impl Iterator<Item = (Cow<'s, [u8]>, f64)> {
+    pub(super) fn iter(self) -> impl Iterator<Item = (Item<'s>, f64)> {
         let (plain, sorted) = match self {
             Self::None => (None, None),
             Self::Plain(set) => (Some(set), None),
             Self::Sorted(set) => (None, Some(set)),
         };
-        let plain = plain.into_iter().flat_map(SetRef::iter).map(|member| (StringRef::bytes(member), 1.0));
+        let plain = plain.into_iter().flat_map(SetRef::iter).map(|member| (member.into(), 1.0));
         let sorted = sorted.into_iter().flat_map(SortedSetRef::iter);
-        plain.chain(sorted.map(|(member, score)| (Cow::Borrowed(member), score.get())))
+        plain.chain(sorted.map(|(member, score)| (member, score.get())))
     }
 }
 
@@ -103,7 +102,7 @@ impl Operation {
 /// The sets that a difference takes away. Small ones are gathered into one and large ones are asked, so that all
 /// questions together take a time that grows with the members of all, however many sets there are.
 pub(super) struct Subtrahends<'s> {
-    gathered: HashSet<Cow<'s, [u8]>, RandomState>,
+    gathered: HashSet<Item<'s>, RandomState>,
     large: Vec<Operand<'s>>,
 }
 
@@ -128,7 +127,7 @@ impl<'s> Subtrahends<'s> {
 mod tests {
     use super::*;
     use crate::command::testing::Bench;
-    use crate::store::{Collection, Set};
+    use crate::store::{Collection, Set, StringRef};
 
     #[test]
     fn only_sets_that_are_about_as_large_as_the_first_are_asked_for_each_of_its_members() {

@@ -139,7 +139,7 @@ pub fn zscan(call: &mut Call<'_>) {
         let found: Found<_> = pairs.filter(|(member, _)| options.wants(member)).collect();
         reply_head(reply, scan.next, 2 * found.len());
         for (member, score) in found {
-            reply.bulk(member);
+            reply.bulk(&member);
             // Text in both versions.
             reply.bulk(number::text(score.get()).as_bytes());
         }

@@ -242,7 +242,7 @@ pub fn strings<'a>(message: &Message<&'a [u8]>) -> Strings<'a> {
             }
             Effect::Collection { state, .. } => strings.kept.extend(state.long_items()),
             Effect::Change { change, .. } => {
-                strings.kept.extend(change.long_item().map(Item::bytes));
+                strings.kept.extend(change.long_item().and_then(Item::borrowed));
                 strings.removed_bytes += change.sought().map_or(0, |name| name.len());
                 strings.index_bytes +=
                     MEMBER_BYTES * usize::from(change.brings_member()) + RECORD_BYTES * change.records();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::allocator::fitting;
 use super::item::Item;
-use super::packed::{Packed, PackedRef, item_bytes};
+use super::packed::{Packed, PackedRef, Word};
 
 /// Items in order. One that has a long item has no other.
 #[derive(Clone, Debug, Default)]
@@ -48,13 +48,14 @@ impl<'a> From<PackedRef<'a>> for BlockRef<'a> {
 
 impl Block {
     /// Is an item equal to this one? It is looked for from either end.
-    pub(super) fn has(&self, item: &[u8], from_back: bool) -> bool {
-        let (mut items, is_equal) = (self.as_ref().iter(), |found: Item<'_>| found.bytes() == item);
+    pub(super) fn has(&self, item: Word<'_>, from_back: bool) -> bool {
+        let mut items = self.as_ref().words();
+        let is_equal = |found| found == item;
         if from_back { items.rev().any(is_equal) } else { items.any(is_equal) }
     }
 
     /// As [`Packed::remove_equal`], where one item at least is equal: so a long one goes.
-    pub(super) fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
+    pub(super) fn remove_equal(&mut self, item: Word<'_>, limit: usize, from_back: bool) {
         self.long = None;
         self.packed.remove_equal(item, limit, from_back);
     }
@@ -73,7 +74,7 @@ impl Block {
 
     /// What its items would take if they were packed, bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.long.as_ref().map_or(self.packed.bytes(), |long| item_bytes(long.len()))
+        self.long.as_ref().map_or(self.packed.bytes(), |long| Word::Text(long).bytes())
     }
 
     /// What it holds on the heap, bytes.
@@ -84,7 +85,7 @@ impl Block {
 
 impl<'a> BlockRef<'a> {
     pub(super) fn get(self, index: usize) -> Option<Item<'a>> {
-        self.long.filter(|_| index == 0).map(Item::Held).or_else(|| self.packed.get(index).map(Item::Plain))
+        self.long.filter(|_| index == 0).map(Item::Held).or_else(|| self.packed.get(index).map(Item::from))
     }
 
     /// The items from this index on.
@@ -92,7 +93,12 @@ impl<'a> BlockRef<'a> {
         Self { packed: self.packed.tail(index), long: self.long.filter(|_| index == 0) }
     }
 
+    /// The items, to be compared.
+    pub(super) fn words(self) -> impl DoubleEndedIterator<Item = Word<'a>> {
+        self.packed.iter().chain(self.long.map(|long| Word::Text(long)))
+    }
+
     pub(super) fn iter(self) -> impl DoubleEndedIterator<Item = Item<'a>> {
-        self.packed.iter().map(Item::Plain).chain(self.long.map(Item::Held))
+        self.packed.iter().map(Item::from).chain(self.long.map(Item::Held))
     }
 }

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use super::block::{Block, BlockRef};
 use super::gather::{Mover, Scattered};
 use super::item::Item;
-use super::packed::{Packed, item_bytes};
+use super::packed::{Packed, Word};
 
 /// Most bytes of the items of one block: Redis' default (`list-max-listpack-size -2`). Large enough that the row is
 /// short, small enough that moving one costs little.
@@ -115,6 +115,7 @@ impl Blocks {
 
     /// Adds an item before the one with index `index`; at the end if there is none.
     pub fn insert(&mut self, index: usize, item: Item<'_>) {
+        let word = Word::from(&*item);
         let (mut block, mut offset) = if index == 0 {
             (0, 0)
         } else if index < self.len {
@@ -123,12 +124,12 @@ impl Blocks {
             let last = self.row.len().saturating_sub(1);
             (last, self.row.get(last).map_or(0, |block| block.len()))
         };
-        if offset == 0 && block > 0 && !self.has_room(block, &item) {
+        if offset == 0 && block > 0 && !self.has_room(block, word) {
             block -= 1;
             offset = self.row[block].len();
         }
-        if self.has_room(block, &item) {
-            return self.edit(block, |items| items.packed.insert(offset, [&item]));
+        if self.has_room(block, word) {
+            return self.edit(block, |items| items.packed.insert(offset, [word]));
         }
         let new = Arc::new(Block::from(item));
         if self.row.is_empty() || offset == 0 {
@@ -149,12 +150,12 @@ impl Blocks {
             return;
         }
         let (block, offset) = self.locate(index);
-        let items = &self.row[block];
-        let old = items.packed.get(offset).map_or(0, |old| item_bytes(old.len()));
+        let (items, word) = (&self.row[block], Word::from(&*item));
+        let old = items.packed.get(offset).map_or(0, Word::bytes);
         if items.len() == 1 {
             self.edit(block, |items| *items = item.into());
-        } else if items.bytes() - old + item_bytes(item.len()) <= BLOCK_BYTES {
-            self.edit(block, |items| items.packed.replace(offset, &item));
+        } else if items.bytes() - old + word.bytes() <= BLOCK_BYTES {
+            self.edit(block, |items| items.packed.replace(offset, word));
         } else {
             self.edit(block, |items| items.packed.remove(offset, 1));
             return self.insert(index, item);
@@ -191,7 +192,7 @@ impl Blocks {
 
     /// Removes the items that are equal to `item`, at most `limit`: the first ones, or the last ones.
     pub fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
-        let (mut left, mut touched) = (limit, SmallVec::<[usize; 4]>::new());
+        let (item, mut left, mut touched) = (Word::from(item), limit, SmallVec::<[usize; 4]>::new());
         for step in 0..self.row.len() {
             if left == 0 {
                 break;
@@ -213,8 +214,8 @@ impl Blocks {
         self.shrink();
     }
 
-    fn has_room(&self, block: usize, item: &[u8]) -> bool {
-        self.row.get(block).is_some_and(|items| items.bytes() + item_bytes(item.len()) <= BLOCK_BYTES)
+    fn has_room(&self, block: usize, word: Word<'_>) -> bool {
+        self.row.get(block).is_some_and(|items| items.bytes() + word.bytes() <= BLOCK_BYTES)
     }
 
     /// Changes a block, with the accounts.

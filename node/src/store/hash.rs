@@ -11,7 +11,7 @@ use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::members::Members;
-use super::packed::{Packed, fits_flat, fits_flat_again};
+use super::packed::{Packed, Word, fits_flat, fits_flat_again};
 use super::text::Account;
 use deadlines::Deadlines;
 use field::Field;
@@ -139,7 +139,7 @@ impl Hash {
                 self.delete(field);
             }
             HashChange::Deadline { field, deadline_ms } => {
-                if self.view().find(field).is_some() {
+                if self.view().deadline(field).is_some() || self.view().find(field).is_some() {
                     self.set_deadline(field, deadline_ms);
                 }
             }
@@ -170,13 +170,15 @@ impl Hash {
         };
         let index = items.as_ref().position(field, 2);
         let fields = items.len() / 2 + usize::from(index.is_none());
-        let old =
-            || index.and_then(|index| items.get(2 * index + 1)).map_or(0, |old| field.len() + old.len());
-        let bytes = || items.bytes() - old() + field.len() + value.len();
+        let words = [field, &value].map(Word::from);
+        let bytes = || match index.and_then(|index| items.get(2 * index + 1)) {
+            Some(old) => items.bytes() - old.bytes() + words[1].bytes(),
+            None => items.bytes() + words[0].bytes() + words[1].bytes(),
+        };
         let fits = if is_flat { fits_flat(fields, bytes()) } else { fields <= PACKED_FIELDS_MAX };
         match index {
-            Some(index) if fits => items.replace(2 * index + 1, &value),
-            None if fits => items.insert(items.len(), [field, &value]),
+            Some(index) if fits => items.replace(2 * index + 1, words[1]),
+            None if fits => items.insert(items.len(), words),
             _ => {
                 self.unpack();
                 self.set(field, value);
@@ -187,7 +189,7 @@ impl Hash {
     /// Becomes a table, in the same order.
     fn unpack(&mut self) {
         let mut table = Box::<Table>::default();
-        self.view().all_items().for_each(|(field, value)| table.set(field, value));
+        self.view().all().for_each(|(field, value)| table.set(&field, value));
         self.form = Form::Table(table);
     }
 
@@ -201,7 +203,11 @@ impl Hash {
                 let is_small = fits_flat_again(table.fields.len(), table.texts.lengths);
                 table.delete(field);
                 if is_small {
-                    self.form = Form::Flat(self.view().all().flat_map(<[_; 2]>::from).collect());
+                    let mut items = Packed::default();
+                    for (field, value) in table.fields.iter().map(Field::parts) {
+                        items.insert(items.len(), [field, &value].map(Word::from));
+                    }
+                    self.form = Form::Flat(items);
                 }
             }
         }

@@ -3,12 +3,18 @@
 //! For: answering with a long one, and handing it to copies, without copying it under a partition's lock.
 //! Not here: where it is kept (`blocks`, `member`, `hash::field`), where it comes from (`source`).
 
+use std::borrow::{Borrow, Cow};
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
 use bytes::Bytes;
+use korum_protocol::resp::reply::decimal;
 use korum_protocol::rope::HELD_BYTES_MIN;
 use smallvec::SmallVec;
+
+use super::integer::INTEGER_TEXT_MAX;
+use super::value::StringRef;
 
 /// A string in a collection, borrowed. Two are equal if their bytes are.
 #[derive(Clone, Copy)]
@@ -17,6 +23,25 @@ pub enum Item<'a> {
     Plain(&'a [u8]),
     /// It stands apart, and can be held on to.
     Held(&'a Bytes),
+    /// It is kept as an integer (`packed`).
+    Digits(Digits),
+}
+
+/// The text of an integer.
+#[derive(Clone, Copy)]
+pub struct Digits {
+    /// It stands at their end.
+    bytes: [u8; INTEGER_TEXT_MAX],
+    len: u8,
+}
+
+impl From<i64> for Digits {
+    #[inline]
+    fn from(number: i64) -> Self {
+        let mut bytes = [0; _];
+        let len = decimal(number, &mut bytes).len() as u8;
+        Self { bytes, len }
+    }
 }
 
 impl<'a> Item<'a> {
@@ -29,20 +54,28 @@ impl<'a> Item<'a> {
     /// Its bytes.
     #[must_use]
     #[inline]
-    pub fn bytes(self) -> &'a [u8] {
+    pub fn bytes(&self) -> &[u8] {
         match self {
             Self::Plain(bytes) => bytes,
             Self::Held(bytes) => bytes,
+            Self::Digits(Digits { bytes, len }) => &bytes[bytes.len() - usize::from(*len)..],
+        }
+    }
+
+    /// The same where they stand; an integer has none there.
+    #[must_use]
+    pub fn borrowed(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Plain(bytes) => Some(bytes),
+            Self::Held(bytes) => Some(bytes),
+            Self::Digits(_) => None,
         }
     }
 
     /// Its bytes, for as long as they are needed: shared, or else a copy.
     #[must_use]
     pub fn to_bytes(self) -> Bytes {
-        match self {
-            Self::Plain(bytes) => Bytes::copy_from_slice(bytes),
-            Self::Held(bytes) => bytes.clone(),
-        }
+        if let Self::Held(bytes) = self { bytes.clone() } else { Bytes::copy_from_slice(&self) }
     }
 
     /// Is it so long that collections keep it apart?
@@ -58,9 +91,37 @@ impl<'a, T: AsRef<[u8]> + ?Sized> From<&'a T> for Item<'a> {
     }
 }
 
+impl<'a> From<StringRef<'a>> for Item<'a> {
+    #[inline]
+    fn from(string: StringRef<'a>) -> Self {
+        match string {
+            StringRef::Integer(number) => Self::Digits(number.into()),
+            StringRef::Bytes(bytes) | StringRef::Raw(bytes) => Self::Plain(bytes),
+        }
+    }
+}
+
+impl<'a> From<Item<'a>> for Cow<'a, [u8]> {
+    fn from(item: Item<'a>) -> Self {
+        item.borrowed().map_or_else(|| item.to_vec().into(), Cow::Borrowed)
+    }
+}
+
 impl PartialEq for Item<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.bytes() == other.bytes()
+    }
+}
+
+impl Hash for Item<'_> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.bytes().hash(state);
+    }
+}
+
+impl Borrow<[u8]> for Item<'_> {
+    fn borrow(&self) -> &[u8] {
+        self
     }
 }
 
@@ -104,7 +165,7 @@ impl OwnedItem {
 impl From<Item<'_>> for OwnedItem {
     fn from(item: Item<'_>) -> Self {
         match item {
-            Item::Plain(bytes) if !item.is_long() => Self::Plain(SmallVec::from_slice(bytes)),
+            Item::Plain(_) | Item::Digits(_) if !item.is_long() => Self::Plain(SmallVec::from_slice(&item)),
             _ => Self::Held(item.to_bytes()),
         }
     }

@@ -8,7 +8,7 @@ use super::blocks::{BLOCK_BYTES, Blocks};
 use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
-use super::packed::{Packed, PackedRef, item_bytes};
+use super::packed::{Packed, PackedRef, SPELLED_BYTES_MORE, Word};
 use super::value::ValueRef;
 use super::workbench;
 
@@ -129,15 +129,9 @@ impl<'a> ListRef<'a> {
 
     /// The item with this index.
     #[must_use]
-    pub fn get(self, index: usize) -> Option<&'a [u8]> {
-        self.item(index).map(Item::bytes)
-    }
-
-    /// The same, to be answered with.
-    #[must_use]
-    pub fn item(self, index: usize) -> Option<Item<'a>> {
+    pub fn get(self, index: usize) -> Option<Item<'a>> {
         match self.0 {
-            FormRef::Packed(packed) => packed.get(index).map(Item::Plain),
+            FormRef::Packed(packed) => packed.get(index).map(Item::from),
             FormRef::Blocks(blocks) => blocks.get(index),
         }
     }
@@ -162,16 +156,23 @@ impl<'a> ListRef<'a> {
     }
 
     /// The items, in order; from either end.
-    pub fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> {
-        self.items().map(Item::bytes)
-    }
-
-    /// The same, to be answered with.
-    pub fn items(self) -> impl DoubleEndedIterator<Item = Item<'a>> {
+    pub fn iter(self) -> impl DoubleEndedIterator<Item = Item<'a>> {
         self.blocks(0).flat_map(BlockRef::iter)
     }
 
-    /// Bytes of all items with their lengths.
+    /// Whether each of them is equal to `item`.
+    pub fn are_equal_to(self, item: &[u8]) -> impl DoubleEndedIterator<Item = bool> {
+        let item = Word::from(item);
+        self.blocks(0).flat_map(BlockRef::words).map(move |found| found == item)
+    }
+
+    /// Bytes of all items as texts with their lengths, or somewhat more.
+    #[must_use]
+    pub fn text_bytes(self) -> usize {
+        self.item_bytes() + SPELLED_BYTES_MORE * self.len()
+    }
+
+    /// Bytes of all items as they are packed.
     #[must_use]
     pub fn item_bytes(self) -> usize {
         match self.0 {
@@ -236,7 +237,7 @@ impl List {
                 Form::Blocks(blocks) => blocks.pop_back(count),
             },
             ListChange::RemoveEqual { item, limit, from_back } => match &mut self.0 {
-                Form::Packed(packed) => packed.remove_equal(item, limit, from_back),
+                Form::Packed(packed) => packed.remove_equal(item.into(), limit, from_back),
                 Form::Blocks(blocks) => blocks.remove_equal(item, limit, from_back),
             },
         }
@@ -248,18 +249,20 @@ impl List {
     }
 
     fn insert(&mut self, index: usize, item: Item<'_>) {
+        let word = Word::from(&*item);
         match &mut self.0 {
-            Form::Packed(packed) if packed.bytes() + item_bytes(item.len()) <= BLOCK_BYTES => {
-                packed.insert(index, [&item]);
+            Form::Packed(packed) if packed.bytes() + word.bytes() <= BLOCK_BYTES => {
+                packed.insert(index, [word]);
             }
             _ => self.blocks_mut().insert(index, item),
         }
     }
 
     fn replace(&mut self, index: usize, item: Item<'_>) {
+        let word = Word::from(&*item);
         match &mut self.0 {
-            Form::Packed(packed) if packed.bytes() + item_bytes(item.len()) <= BLOCK_BYTES => {
-                packed.replace(index, &item);
+            Form::Packed(packed) if packed.bytes() + word.bytes() <= BLOCK_BYTES => {
+                packed.replace(index, word);
             }
             _ => self.blocks_mut().replace(index, item),
         }

@@ -34,7 +34,7 @@ impl Deref for Member {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        self.item().bytes()
+        self.0.tail().map_or(&self.0, |tail| tail)
     }
 }
 

@@ -1,16 +1,17 @@
 //! Byte strings, one after the other, in one allocation.
 //!
-//! For: small collections, and the blocks of large lists: two bytes beside each short item; owned ([`Packed`]), or
-//! lying anywhere ([`PackedRef`]).
-//! Not here: what the items mean (`hash`, `list`, `set`, `sorted_set`).
+//! For: small collections, and the blocks of large lists: two bytes beside each short item, and integers in less than
+//! their digits; owned ([`Packed`]), or lying anywhere ([`PackedRef`]).
+//! Not here: the bytes of one item (`word`), what the items mean (`hash`, `list`, `set`, `sorted_set`).
 //!
-//! An item is `length | bytes | length backwards`, the length in base 128 with the lowest digits first and, behind
-//! the bytes, in the opposite order; so a walk can begin at either end. Walking is linear: callers keep these short.
+//! A walk can begin at either end. Walking is linear: callers keep these short.
+
+mod word;
 
 use std::ops::Range;
 
+pub use self::word::{SPELLED_BYTES_MORE, Word};
 use super::allocator::roomy;
-use super::equal::are_equal;
 use super::gather::Mover;
 use super::workbench::trim;
 
@@ -44,53 +45,13 @@ pub struct PackedRef<'a> {
     len: u32,
 }
 
-/// The items from both ends, with the places of their bytes.
+/// The items, from both ends.
 #[derive(Clone, Debug)]
 pub struct Items<'a> {
     bytes: &'a [u8],
     front: usize,
     back: usize,
     len: usize,
-}
-
-/// Digits of base 128 that a length takes.
-fn digits(length: usize) -> usize {
-    (usize::BITS - (length | 1).leading_zeros()).div_ceil(7) as usize
-}
-
-/// Bytes that an item of `length` takes.
-#[must_use]
-pub fn item_bytes(length: usize) -> usize {
-    length + 2 * digits(length)
-}
-
-fn digit(length: usize, index: usize, count: usize) -> u8 {
-    let more = if index + 1 < count { 0x80 } else { 0 };
-    (length >> (7 * index)) as u8 & 0x7f | more
-}
-
-/// Writes an item into `room`, which has exactly its bytes.
-fn write(item: &[u8], room: &mut [u8]) {
-    let count = digits(item.len());
-    for index in 0..count {
-        let byte = digit(item.len(), index, count);
-        room[index] = byte;
-        room[count + item.len() + count - 1 - index] = byte;
-    }
-    room[count..count + item.len()].copy_from_slice(item);
-}
-
-/// Reads a length whose digits `bytes` gives in order, and how many they are.
-#[cold]
-fn measure<'a>(bytes: impl Iterator<Item = &'a u8>) -> (usize, usize) {
-    let mut length = 0;
-    for (index, byte) in bytes.enumerate() {
-        length |= usize::from(byte & 0x7f) << (7 * index);
-        if byte & 0x80 == 0 {
-            break;
-        }
-    }
-    (length, digits(length))
 }
 
 impl<'a> PackedRef<'a> {
@@ -121,6 +82,12 @@ impl<'a> PackedRef<'a> {
         self.bytes
     }
 
+    /// Bytes of all items as texts with their lengths, or somewhat more.
+    #[must_use]
+    pub fn text_bytes(self) -> usize {
+        self.bytes.len() + SPELLED_BYTES_MORE * self.len()
+    }
+
     /// The items, from the first on.
     #[must_use]
     pub fn iter(self) -> Items<'a> {
@@ -129,35 +96,60 @@ impl<'a> PackedRef<'a> {
 
     /// The item with this index, from the nearer end.
     #[must_use]
-    pub fn get(self, index: usize) -> Option<&'a [u8]> {
-        self.place(index).map(|(_, content)| &self.bytes[content])
+    pub fn get(self, index: usize) -> Option<Word<'a>> {
+        self.place(index).map(|place| Word::read(&self.bytes[place]))
     }
 
     /// The pair with this number, of items that stand in pairs.
     #[must_use]
-    pub fn pair(self, number: usize) -> Option<(&'a [u8], &'a [u8])> {
-        let mut items = self.tail(2 * number).iter();
-        items.next().zip(items.next())
+    pub fn pair(self, number: usize) -> Option<(Word<'a>, Word<'a>)> {
+        self.tail(2 * number).pairs().next()
+    }
+
+    /// All such pairs.
+    pub fn pairs(self) -> impl Iterator<Item = (Word<'a>, Word<'a>)> {
+        let mut items = self.iter();
+        std::iter::from_fn(move || Some((items.next()?, items.next()?)))
+    }
+
+    /// The first so many items, of which there are as many.
+    #[must_use]
+    pub fn front(self, count: usize) -> Self {
+        Self::new(&self.bytes[..self.front_bytes(count)], count)
     }
 
     /// The items from this index on, which is found from the nearer end.
     #[must_use]
     pub fn tail(self, index: usize) -> Self {
         self.place(index)
-            .map_or(Self::EMPTY, |(start, _)| Self::new(&self.bytes[start..], self.len() - index))
+            .map_or(Self::EMPTY, |place| Self::new(&self.bytes[place.start..], self.len() - index))
     }
 
     /// The number of the group that begins with an item, of groups of so many.
     #[must_use]
     pub fn position(self, item: &[u8], group: usize) -> Option<usize> {
-        let (mut items, mut number) = (self.iter(), 0);
-        while !are_equal(items.next()?, item) {
+        self.behind(item.into(), group).map(|rest| (self.len() - rest.len - 1) / group)
+    }
+
+    /// The second of the pair that begins with an item.
+    #[must_use]
+    pub fn partner(self, item: &[u8]) -> Option<Word<'a>> {
+        self.behind(item.into(), 2)?.next()
+    }
+
+    /// The items behind this one, which begins a group of so many.
+    #[inline(always)]
+    fn behind(self, word: Word<'_>, group: usize) -> Option<Items<'a>> {
+        let (mut items, head) = (self.iter(), word.head());
+        loop {
+            let place = items.next_place()?;
+            if self.bytes[place.start] == head && Word::read(&self.bytes[place]) == word {
+                return Some(items);
+            }
             for _ in 1..group {
                 items.next_place();
             }
-            number += 1;
         }
-        Some(number)
     }
 
     /// An owned copy.
@@ -172,18 +164,22 @@ impl<'a> PackedRef<'a> {
         Packed { bytes, len: self.len }
     }
 
-    /// Where the item with this index begins, and its content.
-    fn place(self, index: usize) -> Option<(usize, Range<usize>)> {
+    /// Bytes of the first so many items.
+    fn front_bytes(self, count: usize) -> usize {
+        self.place(count).map_or(self.bytes.len(), |place| place.start)
+    }
+
+    /// Where the item with this index is.
+    fn place(self, index: usize) -> Option<Range<usize>> {
         if index >= self.len() {
             return None;
         }
         let mut items = self.iter();
-        let content = if index < self.len() / 2 {
+        if index < self.len() / 2 {
             (0..=index).map_while(|_| items.next_place()).last()
         } else {
             (index..self.len()).map_while(|_| items.next_back_place()).last()
-        };
-        content.map(|content| (content.start - digits(content.len()), content))
+        }
     }
 }
 
@@ -236,56 +232,57 @@ impl Packed {
 
     /// The item with this index, from the nearer end.
     #[must_use]
-    pub fn get(&self, index: usize) -> Option<&[u8]> {
+    pub fn get(&self, index: usize) -> Option<Word<'_>> {
         self.as_ref().get(index)
     }
 
-    fn place(&self, index: usize) -> Option<(usize, Range<usize>)> {
-        self.as_ref().place(index)
+    /// Where the item with this index begins; the end if there is none.
+    fn start(&self, index: usize) -> usize {
+        self.as_ref().front_bytes(index)
     }
 
     /// Adds items before the one with index `index`; at the end if there is none.
-    pub fn insert<const COUNT: usize>(&mut self, index: usize, items: [&[u8]; COUNT]) {
-        let mut at = self.place(index).map_or(self.bytes.len(), |(start, _)| start);
-        self.splice(at, 0, items.iter().map(|item| item_bytes(item.len())).sum());
+    pub fn insert<const COUNT: usize>(&mut self, index: usize, items: [Word<'_>; COUNT]) {
+        let mut at = self.start(index);
+        self.splice(at, 0, items.iter().map(|item| item.bytes()).sum());
         for item in items {
-            let end = at + item_bytes(item.len());
-            write(item, &mut self.bytes[at..end]);
+            let end = at + item.bytes();
+            item.write(&mut self.bytes[at..end]);
             at = end;
         }
         self.len += COUNT as u32;
     }
 
     /// Adds an item at the end.
-    pub fn push(&mut self, item: &[u8]) {
+    pub fn push(&mut self, item: Word<'_>) {
         self.insert(self.len(), [item]);
     }
 
     /// Puts another item in the place of the one with this index, which is there.
-    pub fn replace(&mut self, index: usize, item: &[u8]) {
-        let Some((start, content)) = self.place(index) else { return };
-        if content.len() == item.len() {
-            return self.bytes[content].copy_from_slice(item);
+    pub fn replace(&mut self, index: usize, item: Word<'_>) {
+        let Some(old) = self.as_ref().place(index) else { return };
+        if old.len() != item.bytes() {
+            self.splice(old.start, old.len(), item.bytes());
         }
-        self.splice(start, item_bytes(content.len()), item_bytes(item.len()));
-        write(item, &mut self.bytes[start..start + item_bytes(item.len())]);
+        item.write(&mut self.bytes[old.start..][..item.bytes()]);
     }
 
     /// Removes `count` items from `index` on, or as many as there are.
     pub fn remove(&mut self, index: usize, count: usize) {
         let count = count.min(self.len().saturating_sub(index));
-        let Some((start, _)) = self.place(index).filter(|_| count > 0) else { return };
-        let end = self.place(index + count).map_or(self.bytes.len(), |(end, _)| end);
-        self.splice(start, end - start, 0);
-        self.len -= count as u32;
+        if count > 0 {
+            let start = self.start(index);
+            let end = start + PackedRef::new(&self.bytes[start..], self.len() - index).front_bytes(count);
+            self.splice(start, end - start, 0);
+            self.len -= count as u32;
+        }
     }
 
     /// Removes the group with this number, of groups of so many items; the last one takes its place.
     pub fn swap_remove(&mut self, number: usize, group: usize) {
         self.remove(number * group, group);
-        if let Some((start, _)) = self.place(number * group)
-            && let Some((last, _)) = self.place(self.len() - group)
-        {
+        if number * group < self.len() {
+            let (start, last) = (self.start(number * group), self.start(self.len() - group));
             self.bytes[start..].rotate_left(last - start);
         }
     }
@@ -293,7 +290,7 @@ impl Packed {
     /// Splits off all items from `index` on.
     #[must_use]
     pub fn split_off(&mut self, index: usize) -> Self {
-        let at = self.place(index).map_or(self.bytes.len(), |(start, _)| start);
+        let at = self.start(index);
         let rest =
             Self { bytes: self.bytes[at..].to_vec(), len: (self.len() - index.min(self.len())) as u32 };
         self.splice(at, self.bytes.len() - at, 0);
@@ -302,18 +299,18 @@ impl Packed {
     }
 
     /// Removes the items that are equal to `item`, at most `limit` of them: the first ones, or the last ones.
-    pub fn remove_equal(&mut self, item: &[u8], limit: usize, from_back: bool) {
+    pub fn remove_equal(&mut self, item: Word<'_>, limit: usize, from_back: bool) {
         let (mut from, mut left) = (0, limit);
         if from_back {
             let mut items = self.iter();
-            items.by_ref().rev().filter(|found| are_equal(found, item)).take(limit).for_each(drop);
+            items.by_ref().rev().filter(|found| *found == item).take(limit).for_each(drop);
             from = items.back;
         }
         let mut to = from;
         while left > 0 && from < self.bytes.len() {
             let found = PackedRef::new(&self.bytes[from..], 1).iter().next().expect("an item begins there");
-            let bytes = item_bytes(found.len());
-            if are_equal(found, item) {
+            let bytes = found.bytes();
+            if found == item {
                 (self.len, left) = (self.len - 1, left - 1);
             } else {
                 if to < from {
@@ -354,44 +351,35 @@ impl Packed {
 impl<'a> FromIterator<&'a [u8]> for Packed {
     fn from_iter<T: IntoIterator<Item = &'a [u8]>>(items: T) -> Self {
         let mut packed = Self::default();
-        items.into_iter().for_each(|item| packed.push(item));
+        items.into_iter().for_each(|item| packed.push(item.into()));
         packed
     }
 }
 
 impl Items<'_> {
-    // Nearly all lengths have one digit.
-    #[inline]
+    #[inline(always)]
     fn next_place(&mut self) -> Option<Range<usize>> {
         self.len = self.len.checked_sub(1)?;
-        let (length, digits) = match self.bytes[self.front] {
-            short @ 0..0x80 => (short.into(), 1),
-            _ => measure(self.bytes[self.front..].iter()),
-        };
-        let start = self.front + digits;
-        self.front = start + length + digits;
-        Some(start..start + length)
+        let (bytes, start) = (self.bytes, self.front);
+        self.front += word::measure(bytes[start], || [bytes[start + 1], bytes[start + 2]]);
+        Some(start..self.front)
     }
 
-    #[inline]
+    #[inline(always)]
     fn next_back_place(&mut self) -> Option<Range<usize>> {
         self.len = self.len.checked_sub(1)?;
-        let (length, digits) = match self.bytes[self.back - 1] {
-            short @ 0..0x80 => (short.into(), 1),
-            _ => measure(self.bytes[..self.back].iter().rev()),
-        };
-        let end = self.back - digits;
-        self.back = end - length - digits;
-        Some(end - length..end)
+        let (bytes, end) = (self.bytes, self.back);
+        self.back -= word::measure(bytes[end - 1], || [bytes[end - 3], bytes[end - 2]]);
+        Some(self.back..end)
     }
 }
 
 impl<'a> Iterator for Items<'a> {
-    type Item = &'a [u8];
+    type Item = Word<'a>;
 
-    #[inline]
-    fn next(&mut self) -> Option<&'a [u8]> {
-        self.next_place().map(|place| &self.bytes[place])
+    #[inline(always)]
+    fn next(&mut self) -> Option<Word<'a>> {
+        self.next_place().map(|place| Word::read(&self.bytes[place]))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -400,8 +388,9 @@ impl<'a> Iterator for Items<'a> {
 }
 
 impl DoubleEndedIterator for Items<'_> {
+    #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.next_back_place().map(|place| &self.bytes[place])
+        self.next_back_place().map(|place| Word::read(&self.bytes[place]))
     }
 }
 
@@ -410,6 +399,7 @@ impl ExactSizeIterator for Items<'_> {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::Item;
     use proptest::prelude::*;
 
     #[derive(Clone, Debug)]
@@ -424,7 +414,9 @@ mod tests {
         let item = prop_oneof![
             proptest::collection::vec(any::<u8>(), 0..5),
             proptest::collection::vec(any::<u8>(), 120..135),
-            Just(vec![7; 20_000]),
+            Just(vec![7; u16::MAX.into()]),
+            (any::<i64>(), 0..64u32)
+                .prop_map(|(number, less): (i64, u32)| (number >> less).to_string().into_bytes()),
         ];
         let index = 0..30usize;
         prop_oneof![
@@ -442,11 +434,11 @@ mod tests {
             for step in steps {
                 match step {
                     Step::Insert(at, item) => {
-                        packed.insert(at, [&item]);
+                        packed.insert(at, [item[..].into()]);
                         model.insert(at.min(model.len()), item);
                     }
                     Step::Replace(at, item) => {
-                        packed.replace(at, &item);
+                        packed.replace(at, item[..].into());
                         if let Some(old) = model.get_mut(at) {
                             *old = item;
                         }
@@ -459,16 +451,20 @@ mod tests {
                     Step::SplitAndAppend(at) => {
                         let rest = packed.split_off(at);
                         let split = model.split_off(at.min(model.len()));
-                        prop_assert!(rest.iter().eq(split.iter().map(Vec::as_slice)));
+                        prop_assert!(rest.iter().map(Item::from).eq(split.iter().map(Item::from)));
                         packed.append(&rest);
                         model.extend(split);
                     }
                 }
                 prop_assert_eq!(packed.len(), model.len());
-                prop_assert!(packed.iter().eq(model.iter().map(Vec::as_slice)));
-                prop_assert!(packed.iter().rev().eq(model.iter().rev().map(Vec::as_slice)));
-                prop_assert!((0..=model.len()).all(|at| packed.get(at) == model.get(at).map(Vec::as_slice)));
-                prop_assert_eq!(packed.bytes(), model.iter().map(|item| item_bytes(item.len())).sum::<usize>());
+                prop_assert!(packed.iter().map(Item::from).eq(model.iter().map(Item::from)));
+                prop_assert!(packed.iter().rev().map(Item::from).eq(model.iter().rev().map(Item::from)));
+                for (at, item) in model.iter().enumerate() {
+                    prop_assert_eq!(packed.get(at).map(Item::from), Some(item.into()));
+                    prop_assert_eq!(packed.as_ref().position(item, 1), model.iter().position(|it| it == item));
+                }
+                prop_assert_eq!(packed.get(model.len()), None);
+                prop_assert_eq!(packed.bytes(), model.iter().map(|item| Word::from(&item[..]).bytes()).sum::<usize>());
             }
         }
     }

@@ -327,7 +327,7 @@ impl Leaving {
                     return;
                 }
                 if matches!(change, SortedSetChange::Remove { .. })
-                    && let Some((member, score)) = self.moves(set.len(), sent).and_then(|last| set.item(last))
+                    && let Some((member, score)) = self.moves(set.len(), sent).and_then(|last| set.nth(last))
                 {
                     self.note(Change::SortedSet(SortedSetChange::Put { member, score }));
                 }
@@ -365,6 +365,7 @@ impl Leaving {
             && let Some((field, value, deadline_ms)) =
                 self.moves(hash.total(), sent).and_then(|last| hash.whole(last))
         {
+            let field = &*field;
             self.note(Change::Hash(HashChange::Set { field, value }));
             if deadline_ms.is_some() {
                 self.note(Change::Hash(HashChange::Deadline { field, deadline_ms }));
@@ -392,7 +393,7 @@ impl Leaving {
             ListChange::RemoveEqual { item, limit, from_back } => {
                 let behind = list.items_from(sent).filter(|found| found.bytes() == item).count();
                 let limit = if from_back { limit.saturating_sub(behind) } else { limit };
-                let equal = list.iter().take(sent).filter(|found| *found == item).count();
+                let equal = list.are_equal_to(item).take(sent).filter(|&is| is).count();
                 let limit = limit.min(equal);
                 let within = ListChange::RemoveEqual { item, limit, from_back };
                 ((limit > 0).then_some(within), sent - limit)

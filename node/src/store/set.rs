@@ -18,7 +18,7 @@ use super::integer;
 use super::item::Item;
 use super::member::Member;
 use super::members::Members;
-use super::packed::{Packed, PackedRef, fits_flat, fits_flat_again};
+use super::packed::{Packed, PackedRef, Word, fits_flat, fits_flat_again};
 use super::text::Account;
 use super::value::{StringRef, ValueRef};
 
@@ -140,7 +140,10 @@ impl Set {
         for member in members {
             match (&mut set.0, member) {
                 (Form::Packed(packed), StringRef::Bytes(bytes)) if fits_packed(packed.len(), bytes) => {
-                    packed.push(bytes)
+                    packed.push(bytes.into())
+                }
+                (Form::Packed(packed), StringRef::Integer(number)) if packed.len() < PACKED_MEMBERS_MAX => {
+                    packed.push(Word::Integer(number))
                 }
                 _ => set.add(member.spelled(&mut [0; 20])),
             }
@@ -172,9 +175,9 @@ impl Set {
                     return;
                 }
                 None if integers.as_ref().len() < PACKED_MEMBERS_MAX => {
-                    let texts: Vec<_> = integers.as_ref().iter().map(|number| number.to_string()).collect();
+                    let numbers: Vec<_> = integers.as_ref().iter().collect();
                     let mut packed = PackedRef::EMPTY.copy_into(std::mem::take(integers.buffer_mut()));
-                    texts.iter().for_each(|text| packed.push(text.as_bytes()));
+                    numbers.into_iter().for_each(|number| packed.push(Word::Integer(number)));
                     self.0 = Form::Packed(packed);
                 }
                 None => self.unpack(),
@@ -185,7 +188,7 @@ impl Set {
                 return;
             }
             if fits_packed(packed.len(), member) {
-                return packed.push(member);
+                return packed.push(member.into());
             }
             self.0 = Form::Flat(std::mem::take(packed));
         }
@@ -194,7 +197,7 @@ impl Set {
                 return;
             }
             if fits_flat(items.len() + 1, items.bytes() + member.len()) {
-                return items.push(member);
+                return items.push(member.into());
             }
             self.unpack();
         }

@@ -16,7 +16,7 @@ use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::member::Member;
 use super::members::Members;
-use super::packed::{Packed, PackedRef};
+use super::packed::{Packed, Word};
 use super::ranks::{Ranked, Ranks};
 use super::score::Score;
 use super::text::Account;
@@ -69,35 +69,39 @@ impl Default for Form {
 }
 
 /// A member and its score.
-type Pair<'a> = (&'a [u8], Score);
+type Pair<'a> = (Item<'a>, Score);
 
-fn score_of(item: &[u8]) -> Score {
-    Score::from_bytes(item).unwrap_or_default()
+/// A whole score is packed as an integer, any other as its bytes.
+#[inline]
+fn score_of(word: Word<'_>) -> Score {
+    match word {
+        Word::Integer(whole) => Score::new(whole as f64),
+        Word::Text(bytes) => Score::from_bytes(bytes),
+    }
+    .unwrap_or_default()
 }
 
-/// The pairs of a packed set from `rank` on.
-fn packed_upwards(packed: PackedRef<'_>, rank: usize) -> impl Iterator<Item = Pair<'_>> {
-    let mut items = packed.tail(rank.saturating_mul(2)).iter();
-    std::iter::from_fn(move || Some((items.next()?, score_of(items.next()?))))
+/// Puts a member at a rank of a packed set.
+fn pack(packed: &mut Packed, rank: usize, member: &[u8], score: Score) {
+    let (whole, bytes) = (score.get() as i64, score.to_bytes());
+    let score = if whole as f64 == score.get() { Word::Integer(whole) } else { Word::Text(&bytes) };
+    packed.insert(2 * rank, [member.into(), score]);
 }
 
-fn plain((member, score): Pair<'_>) -> (Item<'_>, Score) {
-    (Item::Plain(member), score)
+#[inline]
+fn spelled<'a>((member, score): (Word<'a>, Word<'a>)) -> Pair<'a> {
+    (member.into(), score_of(score))
 }
 
 impl Table {
     /// Whether an item of the order comes before `score` and `member`.
     fn is_before(&self, ranked: Ranked, score: Score, member: &[u8]) -> bool {
         let of = ranked.score;
-        of < score || of == score && self.pair(ranked.item).is_some_and(|(found, _)| found < member)
+        of < score || of == score && self.pair(ranked.item).is_some_and(|(found, _)| *found < *member)
     }
 
+    /// A long member is held.
     fn pair(&self, item: u32) -> Option<Pair<'_>> {
-        self.members.get(item as usize).map(|(member, score)| (&member[..], *score))
-    }
-
-    /// The same; a long member is held.
-    fn item(&self, item: u32) -> Option<(Item<'_>, Score)> {
         self.members.get(item as usize).map(|(member, score)| (member.item(), *score))
     }
 
@@ -142,7 +146,7 @@ impl Table {
         if index != last {
             let mut ranks = std::mem::take(&mut self.ranks);
             if let Some((moved, score)) = self.pair(last as u32) {
-                ranks.replace(index as u32, |item| self.is_before(item, score, moved));
+                ranks.replace(index as u32, |item| self.is_before(item, score, &moved));
             }
             self.ranks = ranks;
         }
@@ -178,14 +182,15 @@ impl SortedSet {
             || first.iter().any(|(member, _)| member.len() > PACKED_MEMBER_BYTES_MAX)
         {
             let mut set = Self::table();
-            first.into_iter().chain(pairs).for_each(|(member, score)| set.put(member, score));
+            first.into_iter().chain(pairs).for_each(|(member, score)| set.keep(member, score));
             return set;
         }
-        first.sort_unstable_by_key(|&(member, score)| (score, member));
+        first.sort_unstable_by(|one, other| (one.1, &*one.0).cmp(&(other.1, &*other.0)));
         let mut packed = Packed::default();
         first
             .into_iter()
-            .for_each(|(member, score)| packed.insert(packed.len(), [member, &score.to_bytes()]));
+            .enumerate()
+            .for_each(|(rank, (member, score))| pack(&mut packed, rank, &member, score));
         packed.into()
     }
 
@@ -212,10 +217,15 @@ impl SortedSet {
                 if let Some(place) = place {
                     packed.remove(2 * place, 2);
                 }
-                let is_before = |(found, of): &Pair<'_>| (*of, *found) < (score, member);
-                let rank = packed_upwards(packed.as_ref(), 0).take_while(is_before).count();
-                packed.insert(2 * rank, [member, &score.to_bytes()]);
-                return;
+                let is_before = |&(found, of): &(Word<'_>, Word<'_>)| {
+                    score_of(of).cmp(&score).then_with(|| Item::from(found).bytes().cmp(member)).is_lt()
+                };
+                // Most come behind all others, as with scores that are times.
+                let (items, len) = (packed.as_ref(), packed.len() / 2);
+                let is_last =
+                    len.checked_sub(1).and_then(|last| items.pair(last)).is_none_or(|last| is_before(&last));
+                let rank = if is_last { len } else { items.pairs().take_while(is_before).count() };
+                return pack(packed, rank, member, score);
             }
             self.unpack();
         }
@@ -244,7 +254,7 @@ impl SortedSet {
     /// Becomes a table, in the same order.
     pub(super) fn unpack(&mut self) {
         let mut table = Box::<Table>::default();
-        self.view().iter().for_each(|(member, score)| table.put(member.into(), score));
+        self.view().iter().for_each(|(member, score)| table.put(member, score));
         self.0 = Form::Table(table);
     }
 
@@ -281,8 +291,8 @@ impl Scattered for SortedSet {
     }
 }
 
-impl<'a> FromIterator<Pair<'a>> for SortedSet {
-    fn from_iter<T: IntoIterator<Item = Pair<'a>>>(pairs: T) -> Self {
+impl<'a> FromIterator<(&'a [u8], Score)> for SortedSet {
+    fn from_iter<T: IntoIterator<Item = (&'a [u8], Score)>>(pairs: T) -> Self {
         let mut set = Self::default();
         pairs.into_iter().for_each(|(member, score)| set.put(member, score));
         set

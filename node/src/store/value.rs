@@ -203,7 +203,7 @@ impl<'a> ValueRef<'a> {
         match self {
             Self::String(string) => string.len(),
             Self::Hash(hash) => hash.item_bytes() + 3 * BESIDE * hash.total(),
-            Self::List(list) => list.item_bytes(),
+            Self::List(list) => list.text_bytes(),
             Self::Stream(stream) => stream.heap_bytes(),
             Self::Set(set) => set.item_bytes() + BESIDE * set.len(),
             Self::SortedSet(set) => set.item_bytes() + 2 * BESIDE * set.len(),

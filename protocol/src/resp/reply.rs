@@ -297,13 +297,16 @@ fn put_any_header(kind: u8, number: i64, out: &mut BytesMut) {
 pub fn decimal(number: i64, digits: &mut [u8; 20]) -> &[u8] {
     let mut rest = number.unsigned_abs();
     let mut start = digits.len();
+    // Two at a time: each division waits for the one before it.
     loop {
-        start -= 1;
-        digits[start] = b'0' + (rest % 10) as u8;
-        rest /= 10;
+        let pair = (rest % 100) as u8;
+        digits[start - 2..start].copy_from_slice(&[b'0' + pair / 10, b'0' + pair % 10]);
+        rest /= 100;
         if rest == 0 {
+            start -= 1 + usize::from(pair >= 10);
             break;
         }
+        start -= 2;
     }
     if number < 0 {
         start -= 1;

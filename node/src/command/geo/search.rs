@@ -13,7 +13,7 @@ use crate::command::args::{integer, is};
 use crate::command::sorted_set::number;
 use crate::command::sorted_set::range::store as store_set;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
-use crate::store::{Score, SortedSet, SortedSetRef};
+use crate::store::{Item, Score, SortedSet, SortedSetRef};
 
 /// In a smaller set it is not worth counting which places lie near.
 const COUNTED_MIN: usize = 1024;
@@ -81,7 +81,7 @@ struct Request {
 
 /// A place that was found.
 struct Found<'s> {
-    member: &'s [u8],
+    member: Item<'s>,
     score: Score,
     position: Position,
     /// Meters.
@@ -316,12 +316,10 @@ impl Request {
 }
 
 /// The places of a set in a cell.
-fn places_in(set: SortedSetRef<'_>, cell: Cell) -> impl Iterator<Item = (&[u8], Score)> {
+fn places_in(set: SortedSetRef<'_>, cell: Cell) -> impl Iterator<Item = (Item<'_>, Score)> {
     let (first, next) = (cell.first_score(), cell.next_score());
     let start = set.count_by_score(|score| score < first);
-    set.upwards(start)
-        .take_while(move |(_, score)| *score < next)
-        .map(|(member, score)| (member.bytes(), score))
+    set.upwards(start).take_while(move |(_, score)| *score < next)
 }
 
 /// How many places one of these commands looks at, at most, of the set of the key at an argument.
@@ -363,7 +361,7 @@ fn answer(reply: &mut ReplyWriter<'_>, request: &Request, found: &[Found<'_>]) {
         if options > 0 {
             reply.array(1 + options);
         }
-        reply.bulk(place.member);
+        reply.bulk(&place.member);
         if request.with_distance {
             reply.bulk(distance_text(place.distance / request.unit).as_bytes());
         }
@@ -381,5 +379,5 @@ fn to_set(request: &Request, found: &[Found<'_>]) -> SortedSet {
         let distance = Score::new(place.distance / request.unit).unwrap_or_default();
         if request.stores_distances { distance } else { place.score }
     };
-    found.iter().map(|place| (place.member, score(place))).collect()
+    SortedSet::of_distinct(found.iter().map(|place| (place.member, score(place))))
 }

@@ -158,7 +158,7 @@ fn a_reader_without_the_right_to_remove_does_not_see_what_has_ended() {
     let crate::store::ValueRef::Hash(hash) = entry.value() else { panic!("a hash") };
     assert_eq!((hash.len(), hash.total()), (1, 3));
     assert_eq!((hash.get(b"a"), hash.deadline(b"a")), (None, None));
-    assert!(hash.iter().eq([(&b"b"[..], &b"2"[..])]));
+    assert!(hash.iter().eq([(b"b".into(), b"2".into())]));
     bench.keyspace.check();
 }
 

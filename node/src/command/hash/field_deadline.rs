@@ -89,7 +89,8 @@ pub(super) fn deadline_of(
     field: &[u8],
 ) -> Result<Option<Option<u64>>, Stop> {
     let hash = call.read_collection::<Hash>(place)?;
-    Ok(hash.and_then(|hash| hash.get(field).map(|_| hash.deadline(field))))
+    // Deadlines are found without a walk through the fields.
+    Ok(hash.and_then(|hash| hash.deadline(field).map(Some).or_else(|| hash.get(field).map(|_| None))))
 }
 
 /// Gives a field that is there a deadline, or takes it away; one that has passed takes the field with it.

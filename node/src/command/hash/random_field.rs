@@ -30,7 +30,7 @@ pub fn hrandfield(call: &mut Call<'_>) {
                 if in_pairs {
                     reply.array(2);
                 }
-                reply.bulk(field);
+                reply.bulk(&field);
                 if with_values {
                     reply_item(reply, value);
                 }

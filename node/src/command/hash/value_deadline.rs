@@ -15,7 +15,7 @@ use crate::store::{Change, Classes, Hash, HashChange};
 /// Answers the value of a field; whether it is there, and its deadline.
 fn reply_value(call: &mut Call<'_>, place: Place<'_>, field: &[u8]) -> Result<Option<Option<u64>>, Stop> {
     let (hash, reply) = call.read_beside::<Hash>(place)?;
-    let found = hash.and_then(|hash| hash.item(field).map(|value| (value, hash.deadline(field))));
+    let found = hash.and_then(|hash| hash.get(field).map(|value| (value, hash.deadline(field))));
     reply_item(reply, found.map(|(value, _)| value));
     Ok(found.map(|(_, deadline)| deadline))
 }
@@ -26,7 +26,7 @@ pub fn hgetdel(call: &mut Call<'_>) {
         let (first, args, allowance) = (fields_at(call, 2, COUNT_OF_NONE), call.args, call.allowance);
         let (hash, reply) = call.read_beside::<Hash>(call.place(1))?;
         let first = first?;
-        let values = args.iter().skip(first).filter_map(|field| hash?.item(field));
+        let values = args.iter().skip(first).filter_map(|field| hash?.get(field));
         allowance.admit(reply, values, AROUND_BYTES)?;
         each_field(call, first, "", |call, place, name| {
             if reply_value(call, place, name)?.is_none() {

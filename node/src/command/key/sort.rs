@@ -117,7 +117,7 @@ fn formed<'p>(pattern: &'p [u8], item: &[u8]) -> Option<(Vec<u8>, Option<&'p [u8
 fn part<'v>(value: ValueRef<'v>, field: Option<&[u8]>) -> Option<Cow<'v, [u8]>> {
     match (value, field) {
         (ValueRef::String(string), None) => Some(string.bytes()),
-        (ValueRef::Hash(hash), Some(field)) => hash.get(field).map(Cow::Borrowed),
+        (ValueRef::Hash(hash), Some(field)) => hash.get(field).map(Cow::from),
         _ => None,
     }
 }

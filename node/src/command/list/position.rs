@@ -32,11 +32,11 @@ pub fn has_near(list: ListRef<'_>, item: &[u8], count: usize, from_back: bool) -
 
 /// How many items are equal to this one, up to `most`, among so many from an end.
 fn count_equal(list: ListRef<'_>, item: &[u8], (most, among): (usize, usize), from_back: bool) -> usize {
-    let is_equal = |found: &&[u8]| *found == item;
+    let all = list.are_equal_to(item);
     if from_back {
-        list.iter().rev().take(among).filter(is_equal).take(most).count()
+        all.rev().take(among).filter(|&is| is).take(most).count()
     } else {
-        list.iter().take(among).filter(is_equal).take(most).count()
+        all.take(among).filter(|&is| is).take(most).count()
     }
 }
 
@@ -53,7 +53,7 @@ pub fn linsert(call: &mut Call<'_>) {
             call.reply.integer(0);
             return Ok(());
         };
-        let (len, found) = (list.len(), list.iter().position(|found| found == pivot));
+        let (len, found) = (list.len(), list.are_equal_to(pivot).position(|is| is));
         match found {
             None => call.reply.integer(-1),
             Some(index) => {
@@ -134,17 +134,18 @@ impl Search {
     }
 
     /// The places of the matches that are wanted.
-    fn run<'l>(&self, list: ListRef<'l>, item: &[u8]) -> Vec<usize> {
+    fn run(&self, list: ListRef<'_>, item: &[u8]) -> Vec<usize> {
         let skip = usize::try_from(self.skip).unwrap_or(usize::MAX);
         let (len, count) = (list.len(), self.count.unwrap_or(1));
-        let is_match = |(_, found): &(usize, &'l [u8])| *found == item;
+        let is_match = |&(_, is): &(usize, bool)| is;
         match self.from {
             End::Front => {
-                let looked_at = list.iter().enumerate().take(self.length_max).filter(is_match);
+                let looked_at = list.are_equal_to(item).enumerate().take(self.length_max).filter(is_match);
                 looked_at.skip(skip).take(count).map(|(at, _)| at).collect()
             }
             End::Back => {
-                let looked_at = list.iter().rev().enumerate().take(self.length_max).filter(is_match);
+                let looked_at =
+                    list.are_equal_to(item).rev().enumerate().take(self.length_max).filter(is_match);
                 looked_at.skip(skip).take(count).map(|(at, _)| len - 1 - at).collect()
             }
         }

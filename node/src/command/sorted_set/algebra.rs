@@ -2,7 +2,6 @@
 //!
 //! For: unions, intersections and differences, answered, counted or stored.
 
-use std::borrow::Cow;
 use std::ops::Range;
 
 use korum_protocol::resp::ReplyWriter;
@@ -13,7 +12,7 @@ use crate::command::args::{integer, is};
 use crate::command::operand::{Operand, Operation, Subtrahends};
 use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE};
 use crate::store::members::Members;
-use crate::store::{Keyspace, Score, SortedSet, Value, ValueRef};
+use crate::store::{Item, Keyspace, Score, SortedSet, Value, ValueRef};
 
 /// How the scores of a member become one.
 #[derive(Clone, Copy, Default)]
@@ -125,8 +124,7 @@ fn store_result(call: &mut Call<'_>, operation: Operation, command: &'static str
         let sources = sources(call.keyspace, call, keys, &options);
         let found = combine(operation, sources, options.aggregate);
         call.room_for_result(found.iter().map(|(member, _)| member.len()))?;
-        let set = SortedSet::of_distinct(found.iter().map(|(member, score)| (&member[..], *score)));
-        drop(found);
+        let set = SortedSet::of_distinct(found);
         let target = call.place(1);
         store(call, target, set, command);
         Ok(())
@@ -228,7 +226,7 @@ impl Source<'_> {
 }
 
 /// A member of the result.
-type Found<'s> = (Cow<'s, [u8]>, Score);
+type Found<'s> = (Item<'s>, Score);
 
 /// Whether an option belongs to the operation.
 fn takes(operation: Operation, option: &[u8]) -> bool {
@@ -238,10 +236,10 @@ fn takes(operation: Operation, option: &[u8]) -> bool {
 /// Answers with the result, lowest scores first.
 fn write(operation: Operation, sources: Vec<Source<'_>>, options: &Options, reply: &mut ReplyWriter<'_>) {
     let mut found = combine(operation, sources, options.aggregate);
-    found.sort_unstable_by(|(one, score), (other, than)| (score, one).cmp(&(than, other)));
+    found.sort_unstable_by(|(one, score), (other, than)| (score, one.bytes()).cmp(&(than, other.bytes())));
     let layout = Layout::of(reply, options.with_scores);
     layout.open(reply, found.len());
-    found.iter().for_each(|(member, score)| layout.member(reply, member.into(), *score));
+    found.iter().for_each(|(member, score)| layout.member(reply, *member, *score));
 }
 
 /// The result, in no particular order.
@@ -262,7 +260,7 @@ fn score(number: f64) -> Score {
 }
 
 fn union<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> Vec<Found<'s>> {
-    let mut found: Members<(Cow<'s, [u8]>, f64)> = Members::default();
+    let mut found: Members<(Item<'s>, f64)> = Members::default();
     for source in sources {
         for (member, number) in source.set.iter() {
             let number = number_or_zero(number * source.weight);

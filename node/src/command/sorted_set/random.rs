@@ -24,7 +24,7 @@ pub fn zrandmember(call: &mut Call<'_>) {
             call,
             move |size, reply| if asked.is_some() { layout.open(reply, size) } else { open_one(size, reply) },
             move |set, index, reply| {
-                if let Some((member, score)) = set.item(index) {
+                if let Some((member, score)) = set.nth(index) {
                     layout.member(reply, member, score);
                 }
             },

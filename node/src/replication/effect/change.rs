@@ -97,7 +97,7 @@ pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl Fn
 pub(super) fn put_held(out: &mut Rope, change: &Change<'_>, source: &Source) {
     let hold = |string: &[u8]| match change.long_item().or(change.sought()) {
         Some(Item::Held(held)) => Some(held.clone()),
-        Some(Item::Plain(_)) | None => source.kept(string),
+        _ => source.kept(string),
     };
     let (start, mut held) = (out.copied().len(), Vec::new());
     put(out.copied_mut(), change, |out, string| match hold(string) {

@@ -29,8 +29,8 @@ impl Items {
         put_varint(self.bytes.copied_mut(), (head.len() + tail.len()) as u64);
         self.bytes.extend_from_slice(head);
         match tail {
-            Item::Plain(bytes) => self.bytes.extend_from_slice(bytes),
             Item::Held(bytes) => self.bytes.push(bytes.clone()),
+            _ => self.bytes.extend_from_slice(&tail),
         }
         self.count += 1;
     }
@@ -97,7 +97,7 @@ pub fn put_part(
             (Kind::Set, items.fill(members, budget_bytes, Items::put), set.len())
         }
         ValueRef::SortedSet(set) => {
-            let members = (start..).map_while(|index| set.item(index));
+            let members = (start..).map_while(|index| set.nth(index));
             let count = items.fill(members, budget_bytes, |items, (member, score)| {
                 items.put(member);
                 items.put(&score.to_bytes());

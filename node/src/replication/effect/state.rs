@@ -41,8 +41,8 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
             let deadlines = hash.deadlines();
             head(out, Kind::Hash, hash.form(), 2 * hash.total() + usize::from(deadlines.is_some()));
             for (field, value) in hash.all() {
-                put_bytes(out, field);
-                put_bytes(out, value);
+                put_bytes(out, &field);
+                put_bytes(out, &value);
             }
             if let Some(deadlines) = deadlines {
                 put_bytes(out, &put_deadlines(deadlines));
@@ -50,7 +50,7 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
         }
         ValueRef::List(list) => {
             head(out, Kind::List, 0, list.len());
-            list.iter().for_each(|item| put_bytes(out, item));
+            list.iter().for_each(|item| put_bytes(out, &item));
         }
         ValueRef::Stream(stream) => {
             head(out, Kind::Stream, 0, stream.parts_len());
@@ -62,12 +62,12 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
         }
         ValueRef::Set(set) => {
             head(out, Kind::Set, set.form(), set.len());
-            set.iter().for_each(|member| put_bytes(out, &member.bytes()));
+            set.iter().for_each(|member| put_bytes(out, &Item::from(member)));
         }
         ValueRef::SortedSet(set) => {
             head(out, Kind::SortedSet, set.form(), 2 * set.len());
             for (member, score) in set.iter() {
-                put_bytes(out, member);
+                put_bytes(out, &member);
                 put_bytes(out, &score.to_bytes());
             }
         }

@@ -6,8 +6,8 @@ use super::*;
 use proptest::prelude::*;
 
 fn name(number: u16) -> Vec<u8> {
-    // Every seventh is too long for a packed hash.
-    let length = if number % 7 == 6 { 70 } else { 1 };
+    // Integers of all sizes, texts too long for one, and every seventh too long for a packed hash.
+    let length = if number % 7 == 6 { 70 } else { 1 + usize::from(number % 7) };
     number.to_string().repeat(length).into_bytes()
 }
 
@@ -15,7 +15,7 @@ fn name(number: u16) -> Vec<u8> {
 fn a_long_value_that_is_held_is_kept_where_it_is_and_counted() {
     let (mut hash, held) = (Hash::default(), bytes::Bytes::from(vec![7; 1 << 20]));
     hash.apply(&HashChange::Set { field: b"f", value: Item::Held(&held) });
-    assert_eq!(hash.view().get(b"f").map(<[u8]>::as_ptr), Some(held.as_ptr()));
+    assert_eq!(hash.view().get(b"f").map(|value| value.as_ptr()), Some(held.as_ptr()));
     assert_eq!(hash.heap_bytes() >> 16, held.len() >> 16);
     hash.apply(&HashChange::Set { field: b"f", value: b"short".into() });
     assert!(held.is_unique() && hash.heap_bytes() < 4096);
@@ -38,11 +38,11 @@ proptest! {
                 hash.apply(&HashChange::Set { field: &field, value: Item::Plain(&value) });
                 model.insert(field.clone(), value.clone());
             }
-            prop_assert_eq!(hash.view().get(&field), model.get(&field).map(Vec::as_slice));
+            prop_assert_eq!(hash.view().get(&field), model.get(&field).map(Item::from));
         }
         prop_assert_eq!(hash.view().len(), model.len());
-        prop_assert!(hash.view().iter().all(|(field, value)| model.get(field).map(Vec::as_slice) == Some(value)));
-        prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at).map(|(field, value)| (field, value.bytes())) == Some(pair)));
+        prop_assert!(hash.view().iter().all(|(field, value)| model.get(&*field).map(Item::from) == Some(value)));
+        prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at) == Some(pair)));
         if let Form::Table(table) = hash.form {
             prop_assert_eq!(table.texts, table.fields.iter().map(Field::len).collect());
         }
@@ -85,7 +85,7 @@ proptest! {
                 break;
             }
         }
-        prop_assert!(hash.view().iter().all(|(field, _)| seen.iter().any(|seen| seen == field)));
+        prop_assert!(hash.view().iter().all(|(field, _)| seen.iter().any(|seen| **seen == *field)));
     }
 }
 

@@ -3,12 +3,13 @@
 //! For: all that can be asked of one, whichever form it has and wherever it lies.
 //! Not here: its forms, and changing it (`hash`).
 
+use either::Either;
+
 use super::{Deadlines, Field, Form, Hash, Table};
 use crate::store::collection::{Collection, Scan};
-use crate::store::equal::are_equal;
 use crate::store::item::Item;
 use crate::store::member::Member;
-use crate::store::packed::PackedRef;
+use crate::store::packed::{PackedRef, Word};
 use crate::store::value::ValueRef;
 
 /// A hash, borrowed: from its owner, or from the entry in which it lies.
@@ -117,13 +118,7 @@ impl<'a> HashRef<'a> {
 
     /// The value of a field.
     #[must_use]
-    pub fn get(self, field: &[u8]) -> Option<&'a [u8]> {
-        self.item(field).map(Item::bytes)
-    }
-
-    /// The same, to be answered with.
-    #[must_use]
-    pub fn item(self, field: &[u8]) -> Option<Item<'a>> {
+    pub fn get(self, field: &[u8]) -> Option<Item<'a>> {
         if self.hides(field) { None } else { self.find(field) }
     }
 
@@ -155,45 +150,35 @@ impl<'a> HashRef<'a> {
 
     pub(super) fn find(self, field: &[u8]) -> Option<Item<'a>> {
         match self.form {
-            FormRef::Packed(packed) | FormRef::Flat(packed) => {
-                let mut items = packed.iter();
-                while let (Some(found), Some(value)) = (items.next(), items.next()) {
-                    if are_equal(found, field) {
-                        return Some(Item::Plain(value));
-                    }
-                }
-                None
-            }
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.partner(field).map(Item::from),
             FormRef::Table(table) => Some(table.fields.named(field)?.parts().1),
         }
     }
 
     /// The field with this index in the hash's order, unless it is hidden.
     #[must_use]
-    pub fn nth(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
+    pub fn nth(self, index: usize) -> Option<(Item<'a>, Item<'a>)> {
         self.at(index).filter(|(field, _)| !self.hides(field))
     }
 
     /// The fields of a step that [`Self::scan`] has given, but for hidden ones.
-    pub fn scanned(self, scan: &Scan) -> impl Iterator<Item = (&'a [u8], Item<'a>)> {
-        let all = scan.items(self.all_items(), move |index| self.at(index));
+    pub fn scanned(self, scan: &Scan) -> impl Iterator<Item = (Item<'a>, Item<'a>)> {
+        let all = scan.items(self.all(), move |index| self.at(index));
         all.filter(move |(field, _)| !self.hides(field))
     }
 
-    fn at(self, index: usize) -> Option<(&'a [u8], Item<'a>)> {
+    fn at(self, index: usize) -> Option<(Item<'a>, Item<'a>)> {
         match self.form {
-            FormRef::Packed(packed) | FormRef::Flat(packed) => {
-                packed.pair(index).map(|(field, value)| (field, Item::Plain(value)))
-            }
-            FormRef::Table(table) => table.fields.get(index).map(Field::parts),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.pair(index).map(spelled),
+            FormRef::Table(table) => table.fields.get(index).map(parts),
         }
     }
 
     /// The field with this index in the hash's order, with its value and deadline; hidden or not.
     #[must_use]
-    pub fn whole(self, index: usize) -> Option<(&'a [u8], Item<'a>, Option<u64>)> {
+    pub fn whole(self, index: usize) -> Option<(Item<'a>, Item<'a>, Option<u64>)> {
         let (field, value) = self.at(index)?;
-        Some((field, value, self.deadlines.and_then(|deadlines| deadlines.get(field))))
+        Some((field, value, self.deadlines.and_then(|deadlines| deadlines.get(&field))))
     }
 
     /// The index of a field in the hash's order; hidden or not.
@@ -212,35 +197,22 @@ impl<'a> HashRef<'a> {
     }
 
     /// Fields and values, in the hash's order.
-    pub fn iter(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        self.items().map(|(field, value)| (field, value.bytes()))
-    }
-
-    /// The same, to be answered with.
-    pub fn items(self) -> impl Iterator<Item = (&'a [u8], Item<'a>)> {
-        self.all_items().filter(move |(field, _)| !self.hides(field))
+    pub fn iter(self) -> impl Iterator<Item = (Item<'a>, Item<'a>)> {
+        self.all().filter(move |(field, _)| !self.hides(field))
     }
 
     /// The deadlines of all fields, in the hash's order; `None` if no field has one.
     pub fn deadlines(self) -> Option<impl Iterator<Item = Option<u64>>> {
         let deadlines = self.deadlines?;
-        Some(self.all().map(move |(field, _)| deadlines.get(field)))
+        Some(self.all().map(move |(field, _)| deadlines.get(&field)))
     }
 
     /// Fields and values, hidden ones included, in the hash's order.
-    pub fn all(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        self.all_items().map(|(field, value)| (field, value.bytes()))
-    }
-
-    pub(super) fn all_items(self) -> impl Iterator<Item = (&'a [u8], Item<'a>)> {
-        let (packed, table) = match self.form {
-            FormRef::Packed(packed) | FormRef::Flat(packed) => (Some(packed.iter()), None),
-            FormRef::Table(table) => (None, Some(table.fields.iter())),
-        };
-        let pairs = packed
-            .map(|mut items| std::iter::from_fn(move || items.next().zip(items.next().map(Item::Plain))));
-        let entries = table.into_iter().flatten().map(Field::parts);
-        pairs.into_iter().flatten().chain(entries)
+    pub fn all(self) -> impl Iterator<Item = (Item<'a>, Item<'a>)> {
+        match self.form {
+            FormRef::Packed(packed) | FormRef::Flat(packed) => Either::Left(packed.pairs().map(spelled)),
+            FormRef::Table(table) => Either::Right(table.fields.iter().map(parts)),
+        }
     }
 
     /// The next fields of a walk, by their indexes: from the end downwards, so that what a removal moves was seen.
@@ -257,7 +229,7 @@ impl<'a> HashRef<'a> {
     #[must_use]
     pub fn item_bytes(self) -> usize {
         match self.form {
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.bytes().len(),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.text_bytes(),
             FormRef::Table(table) => table.texts.lengths,
         }
     }
@@ -271,6 +243,17 @@ impl<'a> HashRef<'a> {
             FormRef::Flat(_) | FormRef::Table(_) => "hashtable",
         }
     }
+}
+
+#[inline]
+fn spelled<'a>((field, value): (Word<'a>, Word<'a>)) -> (Item<'a>, Item<'a>) {
+    (field.into(), value.into())
+}
+
+#[inline]
+fn parts(field: &Field) -> (Item<'_>, Item<'_>) {
+    let (name, value) = field.parts();
+    (name.into(), value)
 }
 
 impl Collection for Hash {
@@ -303,7 +286,7 @@ impl PartialEq for HashRef<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.total() == other.total()
             && self.deadlines == other.deadlines
-            && self.all().all(|(field, value)| other.find(field).map(Item::bytes) == Some(value))
+            && self.all().all(|(field, value)| other.find(&field) == Some(value))
     }
 }
 

@@ -23,6 +23,7 @@ fn step() -> impl Strategy<Value = Step> {
         prop_oneof![
             4 => (0..4u8).prop_map(|byte| vec![byte]),
             4 => (0..4u8, 100..900usize).prop_map(|(byte, length)| vec![byte; length]),
+            2 => (0..4u32).prop_map(|power| (-1000_i64).pow(power).to_string().into_bytes()),
             1 => Just(vec![9; 3000]),
             1 => prop_oneof![Just(vec![9; 9000]), (8..10u8).prop_map(|byte| vec![byte; 70_000])],
         ]
@@ -82,13 +83,13 @@ fn change_model(model: &mut Model, step: Step) {
 
 fn check(list: &List, model: &Model) {
     assert_eq!(list.view().len(), model.len());
-    assert!(list.view().iter().eq(model.iter()));
-    assert!(list.view().iter().rev().eq(model.iter().rev()));
+    assert!(list.view().iter().eq(model.iter().map(Item::from)));
+    assert!(list.view().iter().rev().eq(model.iter().rev().map(Item::from)));
     for at in 0..=model.len() {
-        assert_eq!(list.view().get(at), model.get(at).map(Vec::as_slice));
-        assert!(list.view().items_from(at).map(Item::bytes).eq(model.range(at..)));
+        assert_eq!(list.view().get(at), model.get(at).map(Item::from));
+        assert!(list.view().items_from(at).eq(model.range(at..).map(Item::from)));
     }
-    let bytes: usize = model.iter().map(|item| item_bytes(item.len())).sum();
+    let bytes: usize = model.iter().map(|item| Word::from(&item[..]).bytes()).sum();
     match &list.0 {
         Form::Packed(packed) => assert!(packed.bytes() == bytes && bytes <= BLOCK_BYTES),
         Form::Blocks(blocks) => {
@@ -115,7 +116,7 @@ proptest! {
 fn a_long_item_that_is_held_is_kept_where_it_is_and_counted() {
     let (mut list, held) = (List::default(), bytes::Bytes::from(vec![7; 1 << 20]));
     list.apply(&ListChange::PushBack { item: Item::Held(&held) });
-    assert_eq!(list.view().get(0).map(<[u8]>::as_ptr), Some(held.as_ptr()));
+    assert_eq!(list.view().get(0).map(|item| item.as_ptr()), Some(held.as_ptr()));
     assert_eq!(list.heap_bytes() >> 16, held.len() >> 16);
     list.apply(&ListChange::Set { index: 0, item: b"short".into() });
     assert!(held.is_unique() && list.heap_bytes() < 4096);
@@ -134,7 +135,7 @@ fn items_of_one_byte_fill_blocks_from_both_ends() {
     list.apply(&ListChange::PopFront { count: 19_990 });
     list.apply(&ListChange::PopBack { count: 19_990 });
     assert_eq!((list.view().len(), list.view().encoding()), (20, "listpack"));
-    assert_eq!(list.view().get(0), Some(&9u32.to_le_bytes()[..]));
+    assert_eq!(list.view().get(0), Some(Item::from(&9u32.to_le_bytes())));
 }
 
 #[test]

@@ -141,7 +141,7 @@ impl<'a> SetRef<'a> {
     pub fn nth(self, index: usize) -> Option<StringRef<'a>> {
         match self.0 {
             FormRef::Integers(integers) => integers.get(index).map(StringRef::Integer),
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.get(index).map(StringRef::Bytes),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.get(index).map(StringRef::from),
             FormRef::Table(table) => table.members.get(index).map(|member| StringRef::Bytes(member)),
         }
     }
@@ -159,7 +159,7 @@ impl<'a> SetRef<'a> {
     pub fn table_item(self, index: usize) -> Option<Item<'a>> {
         match self.0 {
             FormRef::Integers(_) | FormRef::Packed(_) => None,
-            FormRef::Flat(items) => items.get(index).map(Item::Plain),
+            FormRef::Flat(items) => items.get(index).map(Item::from),
             FormRef::Table(table) => table.members.get(index).map(Member::item),
         }
     }
@@ -185,7 +185,7 @@ impl<'a> SetRef<'a> {
         let (integers, packed, table) = match self.0 {
             FormRef::Integers(integers) => (Some(integers.iter().map(StringRef::Integer)), None, None),
             FormRef::Packed(packed) | FormRef::Flat(packed) => {
-                (None, Some(packed.iter().map(StringRef::Bytes)), None)
+                (None, Some(packed.iter().map(StringRef::from)), None)
             }
             FormRef::Table(table) => {
                 (None, None, Some(table.members.iter().map(|member| StringRef::Bytes(member))))
@@ -210,7 +210,7 @@ impl<'a> SetRef<'a> {
         match self.0 {
             // An integer is written in digits.
             FormRef::Integers(integers) => 20 * integers.len(),
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.bytes().len(),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.text_bytes(),
             FormRef::Table(table) => table.texts.lengths,
         }
     }

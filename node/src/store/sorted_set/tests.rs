@@ -25,22 +25,21 @@ impl Model {
     }
 
     fn compare(&self, set: SortedSetRef<'_>) -> Result<(), TestCaseError> {
-        let order: Vec<(&[u8], Score)> =
-            self.order.iter().map(|(score, member)| (&member[..], *score)).collect();
-        prop_assert!(set.upwards(0).eq(order.iter().copied().map(plain)));
+        let order: Vec<Pair<'_>> = self.order.iter().map(|(score, member)| (member.into(), *score)).collect();
+        prop_assert!(set.upwards(0).eq(order.iter().copied()));
         let step = (order.len() / 5).max(1);
         for (rank, (member, score)) in order.iter().enumerate().step_by(step) {
             prop_assert_eq!(set.rank(member), Some(rank));
             prop_assert_eq!(set.score(member), Some(*score));
-            prop_assert!(set.upwards(rank).eq(order[rank..].iter().copied().map(plain)));
-            prop_assert!(set.downwards(rank).eq(order[..=rank].iter().rev().copied().map(plain)));
+            prop_assert!(set.upwards(rank).eq(order[rank..].iter().copied()));
+            prop_assert!(set.downwards(rank).eq(order[..=rank].iter().rev().copied()));
             let below = order.iter().filter(|(_, other)| other < score).count();
             prop_assert_eq!(set.count_by_score(|other| other < *score), below);
         }
         prop_assert_eq!(set.upwards(order.len()).chain(set.downwards(order.len())).count(), 0);
         prop_assert!(set.iter().enumerate().all(|(at, pair)| set.nth(at) == Some(pair)));
         prop_assert_eq!(set.iter().count(), order.len());
-        let collected: SortedSet = set.iter().collect();
+        let collected: SortedSet = self.order.iter().map(|(score, member)| (&member[..], *score)).collect();
         let built = SortedSet::of_distinct(order.iter().rev().copied());
         prop_assert!(
             built.view().upwards(0).eq(set.upwards(0)) && built.view().form() == collected.view().form()
@@ -56,6 +55,9 @@ fn number(kind: u8, value: i16) -> Score {
         1 => f64::NEG_INFINITY,
         2 => -0.0,
         3 => f64::from(value) / 3.0,
+        4 => f64::from(value) * 2_f64.powi(49),
+        // Its bytes spell an integer.
+        5 => f64::from_le_bytes(*b"12345678"),
         _ => f64::from(value % 5),
     };
     Score::new(number).unwrap()
@@ -70,7 +72,8 @@ proptest! {
     ) {
         let (mut set, mut model) = (SortedSet::default(), Model::default());
         for (what, member, kind, value) in steps {
-            let member = format!("m{}", member % members).into_bytes();
+            let number_of = member % members;
+            let member = format!("{}{number_of}", ["m", "-", ""][usize::from(number_of % 3)]).into_bytes();
             if what == 0 {
                 set.apply(&SortedSetChange::Remove { member: Item::Plain(&member) });
                 model.remove(&member);

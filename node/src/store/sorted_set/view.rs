@@ -3,9 +3,10 @@
 //! For: all that can be asked of one, whichever form it has and wherever it lies.
 //! Not here: its forms, and changing it (`sorted_set`).
 
-use super::{Form, Pair, SortedSet, Table, packed_upwards, plain, score_of};
+use either::Either;
+
+use super::{Form, Pair, SortedSet, Table, score_of, spelled};
 use crate::store::collection::{Collection, Scan};
-use crate::store::equal::are_equal;
 use crate::store::item::Item;
 use crate::store::packed::PackedRef;
 use crate::store::score::Score;
@@ -36,7 +37,7 @@ impl<'a> SortedSetRef<'a> {
     /// Its items, if it is nothing but them: member, score, member, score … in order.
     #[must_use]
     pub fn packed(self) -> Option<PackedRef<'a>> {
-        self.forms().0
+        if let FormRef::Packed(packed) = self.0 { Some(packed) } else { None }
     }
 
     /// An owned copy; what a table holds is shared until one of the two changes it.
@@ -73,9 +74,7 @@ impl<'a> SortedSetRef<'a> {
     #[must_use]
     pub fn score(self, member: &[u8]) -> Option<Score> {
         match self.0 {
-            FormRef::Packed(packed) => {
-                packed_upwards(packed, 0).find(|(found, _)| are_equal(found, member)).map(|(_, score)| score)
-            }
+            FormRef::Packed(packed) => packed.partner(member).map(score_of),
             FormRef::Table(table) => table.find(member).map(|(_, score)| score),
         }
     }
@@ -105,7 +104,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn count_by_score(self, mut is_before: impl FnMut(Score) -> bool) -> usize {
         match self.0 {
             FormRef::Packed(packed) => {
-                packed_upwards(packed, 0).take_while(|(_, score)| is_before(*score)).count()
+                packed.pairs().take_while(|(_, score)| is_before(score_of(*score))).count()
             }
             FormRef::Table(table) => table.ranks.partition_point(|ranked| is_before(ranked.score)),
         }
@@ -116,58 +115,46 @@ impl<'a> SortedSetRef<'a> {
     pub fn count_by_name(self, mut is_before: impl FnMut(&[u8]) -> bool) -> usize {
         match self.0 {
             FormRef::Packed(packed) => {
-                packed_upwards(packed, 0).take_while(|(member, _)| is_before(member)).count()
+                packed.pairs().take_while(|(member, _)| is_before(&Item::from(*member))).count()
             }
             FormRef::Table(table) => table.ranks.partition_point(|ranked| {
-                table.pair(ranked.item).is_some_and(|(member, _)| is_before(member))
+                table.pair(ranked.item).is_some_and(|(member, _)| is_before(&member))
             }),
         }
     }
 
     /// The members from `rank` on, lowest scores first; long ones are held.
-    pub fn upwards(self, rank: usize) -> impl Iterator<Item = (Item<'a>, Score)> {
-        let (packed, table) = self.forms();
-        let pairs = packed.map(|packed| packed_upwards(packed, rank));
-        let others = table.map(|table| table.ranks.upwards(rank).filter_map(move |item| table.item(item)));
-        pairs.into_iter().flatten().map(plain).chain(others.into_iter().flatten())
+    pub fn upwards(self, rank: usize) -> impl Iterator<Item = Pair<'a>> {
+        match self.0 {
+            FormRef::Packed(packed) => Either::Left(packed.tail(rank.saturating_mul(2)).pairs().map(spelled)),
+            FormRef::Table(table) => {
+                Either::Right(table.ranks.upwards(rank).filter_map(|item| table.pair(item)))
+            }
+        }
     }
 
     /// The members from `rank` on, highest scores first; none if there is no such rank.
-    pub fn downwards(self, rank: usize) -> impl Iterator<Item = (Item<'a>, Score)> {
-        let (packed, table) = self.forms();
-        let pairs = packed.filter(|packed| rank < packed.len() / 2).map(|packed| {
-            let mut items = packed.iter().rev().skip(packed.len() - 2 * (rank + 1));
-            std::iter::from_fn(move || {
-                let score = score_of(items.next()?);
-                Some((items.next()?, score))
-            })
-        });
-        let others = table.map(|table| table.ranks.downwards(rank).filter_map(move |item| table.item(item)));
-        pairs.into_iter().flatten().map(plain).chain(others.into_iter().flatten())
-    }
-
-    fn forms(self) -> (Option<PackedRef<'a>>, Option<&'a Table>) {
+    pub fn downwards(self, rank: usize) -> impl Iterator<Item = Pair<'a>> {
         match self.0 {
-            FormRef::Packed(packed) => (Some(packed), None),
-            FormRef::Table(table) => (None, Some(table)),
+            FormRef::Packed(packed) => {
+                let mut items = packed.front(if rank < self.len() { 2 * (rank + 1) } else { 0 }).iter().rev();
+                Either::Left(std::iter::from_fn(move || {
+                    let score = items.next()?;
+                    Some(spelled((items.next()?, score)))
+                }))
+            }
+            FormRef::Table(table) => {
+                Either::Right(table.ranks.downwards(rank).filter_map(|item| table.pair(item)))
+            }
         }
     }
 
-    /// The member with this index in the set's own order, which is not that of scores.
+    /// The member with this index in the set's own order, which is not that of scores; a long one is held.
     #[must_use]
     pub fn nth(self, index: usize) -> Option<Pair<'a>> {
         match self.0 {
-            FormRef::Packed(packed) => packed.pair(index).map(|(member, score)| (member, score_of(score))),
+            FormRef::Packed(packed) => packed.pair(index).map(spelled),
             FormRef::Table(table) => table.pair(u32::try_from(index).ok()?),
-        }
-    }
-
-    /// The same; a long member is held.
-    #[must_use]
-    pub fn item(self, index: usize) -> Option<(Item<'a>, Score)> {
-        match self.0 {
-            FormRef::Packed(_) => self.nth(index).map(plain),
-            FormRef::Table(table) => table.item(u32::try_from(index).ok()?),
         }
     }
 
@@ -185,11 +172,12 @@ impl<'a> SortedSetRef<'a> {
 
     /// All members in the set's own order, which is not that of scores.
     pub fn iter(self) -> impl Iterator<Item = Pair<'a>> {
-        let (packed, table) = self.forms();
-        let pairs = packed.map(|packed| packed_upwards(packed, 0));
-        let entries = table.into_iter().flat_map(|table| table.members.iter());
-        let entries = entries.map(|(member, score)| (&member[..], *score));
-        pairs.into_iter().flatten().chain(entries)
+        match self.0 {
+            FormRef::Packed(packed) => Either::Left(packed.pairs().map(spelled)),
+            FormRef::Table(table) => {
+                Either::Right(table.members.iter().map(|(member, score)| (member.item(), *score)))
+            }
+        }
     }
 
     /// The next members of a walk, by their indexes; see [`Scan::downwards`]. A packed set is walked in one step.
@@ -205,7 +193,7 @@ impl<'a> SortedSetRef<'a> {
     #[must_use]
     pub fn item_bytes(self) -> usize {
         match self.0 {
-            FormRef::Packed(packed) => packed.bytes().len(),
+            FormRef::Packed(packed) => packed.text_bytes(),
             FormRef::Table(table) => table.texts.lengths,
         }
     }
@@ -245,7 +233,7 @@ impl Collection for SortedSet {
 
 impl PartialEq for SortedSetRef<'_> {
     fn eq(&self, other: &Self) -> bool {
-        self.len() == other.len() && self.iter().all(|(member, score)| other.score(member) == Some(score))
+        self.len() == other.len() && self.iter().all(|(member, score)| other.score(&member) == Some(score))
     }
 }
 

@@ -64,7 +64,10 @@ impl Deref for Content {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        self.item().bytes()
+        match self {
+            Self::Own(bytes) => bytes,
+            Self::Held(bytes) => bytes,
+        }
     }
 }
 

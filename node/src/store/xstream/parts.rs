@@ -105,8 +105,8 @@ impl Stream {
     pub(super) fn from_parts<'a>(parts: impl Iterator<Item = &'a [u8]>, source: &Source) -> Option<Self> {
         Self::built(parts, |part, bytes| {
             source.as_item(part, |part| match part {
-                Item::Plain(_) => Content::Own(bytes.to_vec()),
                 Item::Held(part) => Content::Held(Box::new(part.slice(part.len() - bytes.len()..))),
+                _ => Content::Own(bytes.to_vec()),
             })
         })
     }

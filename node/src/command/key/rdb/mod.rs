@@ -42,7 +42,7 @@ pub fn dump(value: ValueRef<'_>) -> Vec<u8> {
         ValueRef::List(list) => {
             out.push(Form::List.code());
             write_length(&mut out, list.len() as u64);
-            list.iter().for_each(|item| write(&mut out, StringRef::Bytes(item)));
+            list.iter().for_each(|item| write(&mut out, StringRef::Bytes(&item)));
         }
         ValueRef::Set(set) => {
             out.push(Form::Set.code());
@@ -53,7 +53,7 @@ pub fn dump(value: ValueRef<'_>) -> Vec<u8> {
             out.push(Form::SortedSet.code());
             write_length(&mut out, set.len() as u64);
             for (member, score) in set.iter() {
-                write(&mut out, StringRef::Bytes(member));
+                write(&mut out, StringRef::Bytes(&member));
                 out.extend_from_slice(&score.to_bytes());
             }
         }
@@ -70,8 +70,8 @@ pub fn dump(value: ValueRef<'_>) -> Vec<u8> {
             out.push(Form::Hash.code());
             write_length(&mut out, hash.len() as u64);
             for (field, value) in hash.iter() {
-                write(&mut out, StringRef::Bytes(field));
-                write(&mut out, StringRef::Bytes(value));
+                write(&mut out, StringRef::Bytes(&field));
+                write(&mut out, StringRef::Bytes(&value));
             }
         }
     }
@@ -91,13 +91,13 @@ fn write(out: &mut Vec<u8>, string: StringRef<'_>) {
 }
 
 fn write_with_deadlines(out: &mut Vec<u8>, hash: HashRef<'_>) {
-    let earliest = hash.iter().filter_map(|(field, _)| hash.deadline(field)).min().unwrap_or(0);
+    let earliest = hash.iter().filter_map(|(field, _)| hash.deadline(&field)).min().unwrap_or(0);
     out.extend_from_slice(&earliest.to_le_bytes());
     write_length(out, hash.len() as u64);
     for (field, value) in hash.iter() {
-        write_length(out, hash.deadline(field).map_or(0, |deadline| deadline - earliest + 1));
-        write(out, StringRef::Bytes(field));
-        write(out, StringRef::Bytes(value));
+        write_length(out, hash.deadline(&field).map_or(0, |deadline| deadline - earliest + 1));
+        write(out, StringRef::Bytes(&field));
+        write(out, StringRef::Bytes(&value));
     }
 }
 

@@ -58,22 +58,22 @@ fn a_listpack_of_a_hash_is_read() {
     let Ok(Value::Hash(hash)) = restore(&payload("hash")) else { panic!("not a hash") };
     assert_eq!(hash.view().len(), 17);
     for (index, item) in ITEMS[..14].iter().enumerate() {
-        assert_eq!(hash.view().get(format!("f{index}").as_bytes()), Some(item.as_bytes()));
+        assert_eq!(hash.view().get(format!("f{index}").as_bytes()).as_deref(), Some(item.as_bytes()));
     }
-    assert_eq!(hash.view().get(b"f14"), Some(&[b'x'; 63][..]));
-    assert_eq!(hash.view().get(b"f15"), Some(&b""[..]));
-    assert_eq!(hash.view().get(b"f16"), Some(&b"01"[..]));
+    assert_eq!(hash.view().get(b"f14").as_deref(), Some(&[b'x'; 63][..]));
+    assert_eq!(hash.view().get(b"f15").as_deref(), Some(&b""[..]));
+    assert_eq!(hash.view().get(b"f16").as_deref(), Some(&b"01"[..]));
     let Ok(Value::Hash(hash)) = restore(&payload("hash-table")) else { panic!("not a hash") };
-    assert_eq!(hash.view().get(&[b'y'; 300]), Some(&[b'q'; 20_000][..]));
+    assert_eq!(hash.view().get(&[b'y'; 300]).as_deref(), Some(&[b'q'; 20_000][..]));
 }
 
 #[test]
 fn a_quicklist_is_read() {
     let Ok(Value::List(list)) = restore(&payload("list")) else { panic!("not a list") };
-    let items: Vec<&[u8]> = list.view().iter().collect();
+    let items: Vec<_> = list.view().iter().collect();
     assert_eq!(items.len(), 19);
-    assert!(ITEMS[..14].iter().zip(&items).all(|(item, found)| item.as_bytes() == *found));
-    assert_eq!((items[15], items[17].len(), items[18].len()), (&b""[..], 300, 6000));
+    assert!(ITEMS[..14].iter().zip(&items).all(|(item, found)| item.as_bytes() == found.bytes()));
+    assert_eq!((items[15].bytes(), items[17].len(), items[18].len()), (&b""[..], 300, 6000));
     let again = Value::List(list.clone());
     assert_eq!(restore(&dump(again.as_ref())), Ok(again));
 }
@@ -145,7 +145,7 @@ fn a_ziplist_of_a_hash_is_read() {
     let list = [&[16, 0, 0, 0, 13, 0, 0, 0, 2, 0][..], &[0, 1, b'f', 3, 0xf6, 0xff]].concat();
     let body = [&[Form::HashZiplist.code(), 16][..], &list].concat();
     let Ok(Value::Hash(hash)) = restore(&sealed(&body)) else { panic!("not a hash") };
-    assert_eq!(hash.view().get(b"f"), Some(&b"5"[..]));
+    assert_eq!(hash.view().get(b"f").as_deref(), Some(&b"5"[..]));
     for at in 2..body.len() {
         let mut damaged = body.clone();
         damaged[at] = damaged[at].wrapping_add(0x20);
