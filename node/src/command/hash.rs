@@ -106,10 +106,10 @@ pub fn hgetall(call: &mut Call<'_>) {
         let count = hash.found.map_or(0, HashRef::len);
         hash.answer(count, move |hash, reply| {
             reply.map(count);
-            for (field, value) in hash.into_iter().flat_map(HashRef::iter) {
+            hash.into_iter().flat_map(HashRef::iter).for_each(|(field, value)| {
                 reply.bulk(&field);
                 reply_item(reply, value);
-            }
+            });
         });
         Ok(())
     });

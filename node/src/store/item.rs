@@ -29,6 +29,7 @@ pub enum Item<'a> {
 
 /// The text of an integer.
 #[derive(Clone, Copy)]
+#[repr(align(8))] // else an item is moved in pieces that straddle those in which it was written, for which a processor stalls
 pub struct Digits {
     /// It stands at their end.
     bytes: [u8; INTEGER_TEXT_MAX],

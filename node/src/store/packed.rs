@@ -109,7 +109,10 @@ impl<'a> PackedRef<'a> {
     /// All such pairs.
     pub fn pairs(self) -> impl Iterator<Item = (Word<'a>, Word<'a>)> {
         let mut items = self.iter();
-        std::iter::from_fn(move || Some((items.next()?, items.next()?)))
+        std::iter::from_fn(
+            #[inline(always)]
+            move || Some((items.next()?, items.next()?)),
+        )
     }
 
     /// The first so many items, of which there are as many.

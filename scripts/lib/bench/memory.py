@@ -31,10 +31,15 @@ COLLECTIONS = {
     "hash of 20 ids with times": ("HSET", 20, lambda chance, at: [chance.randrange(10**9), NOW_MS + at]),
     "hash of 500 ids with counts": ("HSET", 500, lambda chance, at: [100_000 + at, chance.randrange(1000)]),
     "set of 500 ids": ("SADD", 500, lambda chance, at: [1000 * at]),
-    "set of 100 UUIDs": ("SADD", 100, lambda chance, at: [uuid.UUID(int=chance.getrandbits(128)).urn[9:]]),
+    "set of 100 UUIDs": ("SADD", 100, lambda chance, at: [some_uuid(chance)]),
     "sorted set of 100 ids with points": ("ZADD", 100, lambda chance, at: [chance.randrange(1000), 10**6 + at]),
     "sorted set of 100 times": ("ZADD", 100, lambda chance, at: [NOW_MS + at, 1000 * NOW_MS + at]),
-    "sorted set of 1000 ids with times": ("ZADD", 1000, lambda chance, at: [NOW_MS + at, 10**8 + at]),
+    "large hash of ids with counts": ("HSET", 5000, lambda chance, at: [10**8 + at, chance.randrange(1000)]),
+    "large hash of fields of 50 B": ("HSET", 5000, lambda chance, at: [f"field{at}", "v" * 50]),
+    "large set of ids": ("SADD", 5000, lambda chance, at: [10**8 + at]),
+    "large set of UUIDs": ("SADD", 5000, lambda chance, at: [some_uuid(chance)]),
+    "large sorted set of ids with times": ("ZADD", 5000, lambda chance, at: [NOW_MS + at, 10**8 + at]),
+    "large sorted set of UUIDs with points": ("ZADD", 5000, lambda chance, at: [chance.randrange(10**6), some_uuid(chance)]),
 }
 
 
@@ -85,6 +90,10 @@ def per_key(bench, options, report):
         table.append([f"{size} B{', deadline' if px else ''}, {count:,} keys", median(theirs), median(ours),
                       ratio(median(ours), median(theirs)), max(ours)])
     report.table("resident bytes per key above key and value", ["values", *names, "ratio", "korum at most"], table)
+
+
+def some_uuid(chance):
+    return str(uuid.UUID(int=chance.getrandbits(128)))
 
 
 def per_item(bench, options, report):
