@@ -147,7 +147,7 @@ pub fn zscan(call: &mut Call<'_>) {
 }
 
 fn reply_score(reply: &mut ReplyWriter<'_>, score: Score) {
-    reply.double(&number::text(score.get()));
+    number::reply(reply, score.get());
 }
 
 fn reply_score_or_null(reply: &mut ReplyWriter<'_>, score: Option<Score>) {

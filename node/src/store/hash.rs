@@ -10,9 +10,8 @@
 use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
-use super::members::Members;
+use super::members::{Members, Shelves};
 use super::packed::{Packed, Word, fits_flat, fits_flat_again};
-use super::text::Account;
 use deadlines::Deadlines;
 use field::Field;
 pub use view::HashRef;
@@ -48,31 +47,35 @@ enum Form {
 
 #[derive(Clone, Debug, Default)]
 struct Table {
-    fields: Members<Field>,
-    texts: Account,
+    fields: Members<Shelves<Field>>,
+    /// Of all names and values.
+    bytes: usize,
 }
 
 impl Table {
+    /// The index of a field, and its value.
+    fn find(&self, name: &[u8]) -> Option<(usize, Item<'_>)> {
+        let index = self.fields.find(name)?;
+        Some((index, Field::parts(self.fields.get(index)?).1))
+    }
+
     fn set(&mut self, name: &[u8], value: Item<'_>) {
-        let index = self.fields.find(name);
-        match index.and_then(|index| self.fields.get_mut(index)) {
-            Some(field) => {
-                self.texts.take(field.len());
-                field.set(value);
-                self.texts.add(field.len());
-            }
-            None => {
-                let field = Field::new(name, value);
-                self.texts.add(field.len());
-                self.fields.push(field);
-            }
+        let Some((index, old)) = self.find(name).map(|(index, old)| (index, old.len())) else {
+            self.bytes += name.len() + value.len();
+            self.fields.push(Field::string(name, value));
+            return;
+        };
+        self.bytes = self.bytes + value.len() - old;
+        match self.fields.get(index).filter(|_| old == value.len() && !value.is_long()) {
+            Some(string) => self.fields.overwrite(index, Field::bounds(string).end, &value),
+            None => self.fields.replace(index, Field::string(name, value)),
         }
     }
 
     fn delete(&mut self, name: &[u8]) {
-        let index = self.fields.find(name);
-        if let Some(field) = index.and_then(|index| self.fields.swap_remove(index)) {
-            self.texts.take(field.len());
+        if let Some((index, value)) = self.find(name) {
+            self.bytes -= name.len() + value.len();
+            self.fields.swap_remove(index);
         }
     }
 }
@@ -200,12 +203,12 @@ impl Hash {
             Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 2),
             Form::Packed(_) | Form::Flat(_) => {}
             Form::Table(table) => {
-                let is_small = fits_flat_again(table.fields.len(), table.texts.lengths);
+                let is_small = fits_flat_again(table.fields.len(), table.bytes);
                 table.delete(field);
                 if is_small {
                     let mut items = Packed::default();
                     for (field, value) in table.fields.iter().map(Field::parts) {
-                        items.insert(items.len(), [field, &value].map(Word::from));
+                        items.insert(items.len(), [&*field, &value].map(Word::from));
                     }
                     self.form = Form::Flat(items);
                 }
@@ -230,7 +233,7 @@ impl Hash {
             + deadlines
             + match &self.form {
                 Form::Packed(packed) | Form::Flat(packed) => packed.heap_bytes(),
-                Form::Table(table) => size_of::<Table>() + table.texts.heap + table.fields.heap_bytes(),
+                Form::Table(table) => size_of::<Table>() + table.fields.heap_bytes(),
             }
     }
 }

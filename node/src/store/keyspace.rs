@@ -16,6 +16,7 @@ use super::entry::{Draft, EntryRef, PACKED_BYTES_MAX, Taken};
 use super::evict::Ghost;
 use super::garbage::{Garbage, LARGE_VALUE_BYTES};
 use super::hash::HashChange;
+use super::item::OwnedItem;
 use super::near;
 use super::notice::Classes;
 use super::parts::{Arriving, Leaving};
@@ -234,8 +235,8 @@ impl Keyspace {
             ValueRef::Hash(hash) if !effects.is_read_only() => hash.due(now_ms, most),
             _ => Vec::new(),
         };
-        for field in &due {
-            let change = Change::Hash(HashChange::Delete { field });
+        for field in due.iter().map(OwnedItem::item) {
+            let change = Change::Hash(HashChange::Delete { field: &field });
             self.change_collection(place, &change, effects.garbage_mut());
             effects.change(place, change);
         }

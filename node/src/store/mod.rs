@@ -30,7 +30,6 @@ pub mod integer;
 pub mod collection;
 pub mod packed;
 pub mod members;
-pub mod member;
 mod ordered;
 pub mod text;
 pub mod item;

@@ -12,6 +12,7 @@ use std::ops::Range;
 
 pub use self::word::{SPELLED_BYTES_MORE, Word};
 use super::allocator::roomy;
+use super::equal::are_equal;
 use super::gather::Mover;
 use super::workbench::trim;
 
@@ -143,16 +144,24 @@ impl<'a> PackedRef<'a> {
     /// The items behind this one, which begins a group of so many.
     #[inline(always)]
     fn behind(self, word: Word<'_>, group: usize) -> Option<Items<'a>> {
-        let (mut items, head) = (self.iter(), word.head());
-        loop {
-            let place = items.next_place()?;
-            if self.bytes[place.start] == head && Word::read(&self.bytes[place]) == word {
-                return Some(items);
-            }
+        let head = word.head();
+        // Most are short texts, which are compared where they stand.
+        match word {
+            Word::Text(text) if head < word::LONG => self
+                .behind_first(group, |found| found[0] == head && are_equal(&found[1..][..text.len()], text)),
+            _ => self.behind_first(group, |found| found[0] == head && Word::read(found) == word),
+        }
+    }
+
+    #[inline(always)]
+    fn behind_first(self, group: usize, is_it: impl Fn(&[u8]) -> bool) -> Option<Items<'a>> {
+        let mut items = self.iter();
+        while !is_it(&self.bytes[items.next_place()?]) {
             for _ in 1..group {
                 items.next_place();
             }
         }
+        Some(items)
     }
 
     /// An owned copy.

@@ -109,7 +109,7 @@ impl Picks {
             let counts = (1..=self.count).rev();
             let show = |(count, pair)| see(&Picked::ranked(pair), Self { count, ..self });
             if self.pick == Pick::Highest {
-                counts.zip(set.view().downwards(ranks.end - 1)).for_each(show);
+                counts.zip(set.view().walk(0..ranks.end, true)).for_each(show);
             } else {
                 counts.zip(set.view().upwards(ranks.start)).for_each(show);
             }

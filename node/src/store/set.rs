@@ -16,10 +16,8 @@ use super::gather::{Mover, Scattered};
 use super::int_set::IntSet;
 use super::integer;
 use super::item::Item;
-use super::member::Member;
-use super::members::Members;
+use super::members::{Layout, Loose, Members, Shelved, Shelves};
 use super::packed::{Packed, PackedRef, Word, fits_flat, fits_flat_again};
-use super::text::Account;
 use super::value::{StringRef, ValueRef};
 
 /// Most members of a set of integers (Redis' default).
@@ -44,22 +42,34 @@ enum Form {
 
 #[derive(Clone, Debug, Default)]
 struct Table {
-    members: Members<Member>,
-    texts: Account,
+    members: Members<Shelves<Member>>,
+    /// Of all members.
+    bytes: usize,
+}
+
+/// A string that is nothing but its name.
+#[derive(Clone, Default, Debug)]
+struct Member;
+
+impl Layout for Member {
+    #[inline]
+    fn name(string: Shelved<'_>) -> &[u8] {
+        string.bytes_from(0)
+    }
 }
 
 impl Table {
     fn add(&mut self, member: Item<'_>) {
         if self.members.find(&member).is_none() {
-            self.texts.add(member.len());
-            self.members.push(member.into());
+            self.bytes += member.len();
+            self.members.push(Loose::new(&[], member));
         }
     }
 
     fn remove(&mut self, member: &[u8]) {
         let index = self.members.find(member);
         if index.and_then(|index| self.members.swap_remove(index)).is_some() {
-            self.texts.take(member.len());
+            self.bytes -= member.len();
         }
     }
 }
@@ -218,10 +228,10 @@ impl Set {
             Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 1),
             Form::Packed(_) | Form::Flat(_) => {}
             Form::Table(table) => {
-                let is_small = fits_flat_again(table.members.len(), table.texts.lengths);
+                let is_small = fits_flat_again(table.members.len(), table.bytes);
                 table.remove(member);
                 if is_small {
-                    self.0 = Form::Flat(table.members.iter().map(|member| &member[..]).collect());
+                    self.0 = Form::Flat(table.members.iter().map(Member::name).collect());
                 }
             }
         }
@@ -250,7 +260,7 @@ impl Set {
             + match &self.0 {
                 Form::Integers(integers) => integers.heap_bytes(),
                 Form::Packed(packed) | Form::Flat(packed) => packed.heap_bytes(),
-                Form::Table(table) => size_of::<Table>() + table.texts.heap + table.members.heap_bytes(),
+                Form::Table(table) => size_of::<Table>() + table.members.heap_bytes(),
             }
     }
 }

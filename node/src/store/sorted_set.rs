@@ -14,12 +14,10 @@ pub use self::view::SortedSetRef;
 use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
-use super::member::Member;
-use super::members::Members;
+use super::members::{Layout, Loose, Members, Shelved, Shelves};
 use super::packed::{Packed, Word};
 use super::ranks::{Ranked, Ranks};
 use super::score::Score;
-use super::text::Account;
 
 /// Most members of a packed sorted set, and the longest, bytes (Redis' defaults).
 pub const PACKED_MEMBERS_MAX: usize = 128;
@@ -39,10 +37,29 @@ enum Form {
 
 #[derive(Clone, Debug, Default)]
 struct Table {
-    members: Members<(Member, Score)>,
+    members: Members<Shelves<Scored>>,
     /// Indexes of the table, in order. (Four thousand million members do not fit a node.)
     ranks: Ranks,
-    texts: Account,
+    /// Of all members.
+    bytes: usize,
+}
+
+/// `score | member`
+#[derive(Clone, Default, Debug)]
+struct Scored;
+
+impl Layout for Scored {
+    #[inline]
+    fn name(string: Shelved<'_>) -> &[u8] {
+        string.bytes_from(size_of::<Score>())
+    }
+}
+
+impl Scored {
+    #[inline]
+    fn pair(string: Shelved<'_>) -> Pair<'_> {
+        (string.item_from(size_of::<Score>()), score_of(Word::Text(&string.bytes[..size_of::<Score>()])))
+    }
 }
 
 /// What happens to a sorted set.
@@ -95,20 +112,27 @@ fn spelled<'a>((member, score): (Word<'a>, Word<'a>)) -> Pair<'a> {
 
 impl Table {
     /// Whether an item of the order comes before `score` and `member`.
+    #[inline(always)]
     fn is_before(&self, ranked: Ranked, score: Score, member: &[u8]) -> bool {
         let of = ranked.score;
-        of < score || of == score && self.pair(ranked.item).is_some_and(|(found, _)| *found < *member)
+        if of == score { self.is_named_before(ranked.item, member) } else { of.get() < score.get() }
+    }
+
+    #[inline(never)]
+    fn is_named_before(&self, item: u32, member: &[u8]) -> bool {
+        self.members.get(item as usize).is_some_and(|found| Scored::name(found) < member)
     }
 
     /// A long member is held.
+    #[inline(always)]
     fn pair(&self, item: u32) -> Option<Pair<'_>> {
-        self.members.get(item as usize).map(|(member, score)| (member.item(), *score))
+        self.members.get(item as usize).map(Scored::pair)
     }
 
     /// The index and the score of a member.
     fn find(&self, member: &[u8]) -> Option<(usize, Score)> {
         let index = self.members.find(member)?;
-        Some((index, self.members.get(index)?.1))
+        Some((index, Scored::pair(self.members.get(index)?).1))
     }
 
     fn put(&mut self, item: Item<'_>, score: Score) {
@@ -117,14 +141,12 @@ impl Table {
             Some((_, old)) if old == score => return,
             Some((index, old)) => {
                 self.take_rank(old, member);
-                if let Some(item) = self.members.get_mut(index) {
-                    item.1 = score;
-                }
+                self.members.overwrite(index, 0, &score.to_bytes());
                 index
             }
             None => {
-                self.texts.add(member.len());
-                self.members.push((item.into(), score))
+                self.bytes += member.len();
+                self.members.push(Loose::new(&[&score.to_bytes()], item))
             }
         };
         let mut ranks = std::mem::take(&mut self.ranks);
@@ -151,7 +173,7 @@ impl Table {
             self.ranks = ranks;
         }
         self.members.swap_remove(index);
-        self.texts.take(member.len());
+        self.bytes -= member.len();
     }
 }
 
@@ -270,10 +292,7 @@ impl SortedSet {
             + match &self.0 {
                 Form::Packed(packed) => packed.heap_bytes(),
                 Form::Table(table) => {
-                    size_of::<Table>()
-                        + table.texts.heap
-                        + table.members.heap_bytes()
-                        + table.ranks.heap_bytes()
+                    size_of::<Table>() + table.members.heap_bytes() + table.ranks.heap_bytes()
                 }
             }
     }

@@ -32,6 +32,12 @@ pub enum Long {
     WithTail(Box<(Box<[u8]>, Bytes)>),
 }
 
+impl Default for Text {
+    fn default() -> Self {
+        Self::Short(Box::default())
+    }
+}
+
 impl Default for Long {
     fn default() -> Self {
         Self::Whole(Box::default())
@@ -80,54 +86,24 @@ impl Text {
         if let Long::WithTail(both) = &**long { Some(&both.1) } else { None }
     }
 
-    /// The bytes, to be changed in place, if nobody else has them and there is no tail.
-    pub fn get_mut(&mut self) -> Option<&mut [u8]> {
+    /// The bytes before that, to be changed in place; they are copied while a clone has them.
+    pub fn to_mut(&mut self) -> &mut [u8] {
         match self {
-            Self::Short(bytes) => Some(bytes),
-            Self::Long(long) => match Arc::get_mut(long)? {
-                Long::Whole(bytes) => Some(bytes),
-                Long::WithTail(_) => None,
+            Self::Short(bytes) => bytes,
+            Self::Long(long) => match Arc::make_mut(long) {
+                Long::Whole(bytes) => bytes,
+                Long::WithTail(both) => &mut both.0,
             },
         }
     }
-}
 
-/// What the strings of a collection take.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Account {
-    /// Their lengths, bytes.
-    pub lengths: usize,
-    /// Their allocations, bytes.
-    pub heap: usize,
-}
-
-impl Account {
-    /// One of so many bytes came.
-    pub fn add(&mut self, len: usize) {
-        self.lengths += len;
-        self.heap += Self::heap_of(len);
-    }
-
-    /// One of so many bytes is gone.
-    pub fn take(&mut self, len: usize) {
-        self.lengths -= len;
-        self.heap -= Self::heap_of(len);
-    }
-
-    fn heap_of(len: usize) -> usize {
+    /// What it holds on the heap, bytes.
+    #[must_use]
+    pub fn heap_bytes(&self) -> usize {
         /// The counts of an [`Arc`], and the slice in it.
         const SHARED_BYTES: usize = 4 * size_of::<usize>();
-        fitting(len) + if len < SHARED_BYTES_MIN { 0 } else { SHARED_BYTES }
-    }
-}
-
-#[cfg(test)]
-impl FromIterator<usize> for Account {
-    /// Of strings with these lengths.
-    fn from_iter<I: IntoIterator<Item = usize>>(lengths: I) -> Self {
-        let mut account = Self::default();
-        lengths.into_iter().for_each(|len| account.add(len));
-        account
+        let shared = if let Self::Long(_) = self { SHARED_BYTES } else { 0 };
+        shared + fitting(self.len() + self.tail().map_or(0, Bytes::len))
     }
 }
 
@@ -158,9 +134,8 @@ mod tests {
             assert_eq!((&text[..], &clone[..]), (&bytes[..], &bytes[..]));
             let is_shared = length >= SHARED_BYTES_MIN;
             assert_eq!(text.as_ptr() == clone.as_ptr() && length > 0, is_shared);
-            assert_eq!(text.get_mut().is_none(), is_shared);
-            drop(clone);
-            assert!(text.get_mut().is_some());
+            text.to_mut().fill(8);
+            assert_eq!((&text[..], &clone[..]), (&vec![8; length][..], &bytes[..]));
         }
     }
 }

@@ -108,7 +108,7 @@ fn add(call: &mut Call<'_>, mut options: Options) -> Result<(), Stop> {
         call.notify(Classes::SORTED_SET, event, place);
     }
     match (options.increment, last) {
-        (true, Some(score)) => call.reply.double(&number::text(score)),
+        (true, Some(score)) => number::reply(&mut call.reply, score),
         (true, None) => call.reply.null(),
         (false, _) => call.reply.integer(if options.count_changed { changed } else { added }),
     }

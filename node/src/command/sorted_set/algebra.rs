@@ -260,12 +260,12 @@ fn score(number: f64) -> Score {
 }
 
 fn union<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> Vec<Found<'s>> {
-    let mut found: Members<(Item<'s>, f64)> = Members::default();
+    let mut found: Members<Vec<(Item<'s>, f64)>> = Members::default();
     for source in sources {
         for (member, number) in source.set.iter() {
             let number = number_or_zero(number * source.weight);
-            match found.find(&member).and_then(|index| found.get_mut(index)) {
-                Some((_, old)) => *old = aggregate.of(*old, number),
+            match found.find(&member).map(|index| found.value_mut(index)) {
+                Some(old) => *old = aggregate.of(*old, number),
                 None => drop(found.push((member, number))),
             }
         }

@@ -4,7 +4,9 @@
 //! Not here: Redis' long doubles (`string::float`).
 
 use compact_str::{CompactString, ToCompactString, format_compact};
+use korum_protocol::resp::ReplyWriter;
 use korum_protocol::resp::number::float;
+use korum_protocol::resp::reply::decimal;
 
 use crate::command::Stop;
 use crate::command::string::float::NOT_A_FLOAT;
@@ -36,6 +38,21 @@ pub fn parse_loosely(text: &[u8]) -> Option<f64> {
     })
 }
 
+/// Answers with a number, as a double.
+#[inline]
+pub fn reply(reply: &mut ReplyWriter<'_>, number: f64) {
+    match whole(number).filter(|&whole| whole != 0) {
+        Some(whole) => reply.double(str::from_utf8(decimal(whole, &mut [0; 20])).unwrap_or_default()),
+        None => reply.double(&text(number)),
+    }
+}
+
+/// The integer as which a number is printed, if it is; of either zero 0.
+#[inline]
+fn whole(number: f64) -> Option<i64> {
+    Some(number as i64).filter(|&whole| whole as f64 == number && number.abs() <= INTEGER_MAX)
+}
+
 /// A number as Redis 7.2 answers it.
 #[must_use]
 pub fn text(number: f64) -> CompactString {
@@ -45,8 +62,8 @@ pub fn text(number: f64) -> CompactString {
     if number == 0.0 {
         return if number.is_sign_negative() { "-0" } else { "0" }.into();
     }
-    if number.fract() == 0.0 && number.abs() <= INTEGER_MAX {
-        return (number as i64).to_compact_string();
+    if let Some(whole) = whole(number) {
+        return whole.to_compact_string();
     }
     let shortest = number.to_compact_string();
     let decimals = shortest.bytes().rev().take_while(u8::is_ascii_digit).count();

@@ -7,7 +7,6 @@ use std::ops::Range;
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use super::Layout;
-use super::range::walk;
 use crate::command::allowance::AROUND_BYTES;
 use crate::command::args::{integer, is, positive};
 use crate::command::{Call, SYNTAX_ERROR, Stop, blocking};
@@ -54,7 +53,7 @@ fn pop(
     let (set, reply) = call.read_beside::<SortedSet>(place)?;
     let count = set.map_or(0, SortedSetRef::len).min(count);
     if let Some(set) = set.filter(|_| count > 1) {
-        let members = walk(set, 0..set.len(), end == End::Highest).take(count).map(|(member, _)| member);
+        let members = set.walk(0..set.len(), end == End::Highest).take(count).map(|(member, _)| member);
         allowance.admit(reply, members, AROUND_BYTES + SCORE_BYTES)?;
     }
     open(reply, count);
@@ -65,7 +64,7 @@ fn pop(
     };
     // All of them: none has to be removed by itself.
     if count == set.len() {
-        walk(set, 0..count, end == End::Highest)
+        set.walk(0..count, end == End::Highest)
             .for_each(|(member, score)| layout.member(reply, member, score));
         call.delete(place);
     } else {

@@ -11,9 +11,7 @@ use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::keyspace::Place;
 use crate::store::picks::{Pick, Picks};
-use crate::store::{
-    Classes, Collection, Item, Score, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef,
-};
+use crate::store::{Classes, Collection, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef};
 
 /// What a command of this kind fixes; `None` where its options say it.
 #[derive(Clone, Copy)]
@@ -153,22 +151,11 @@ fn answer(call: &mut Call<'_>, id: CommandId) {
         set.answer(ranks.len(), move |set, reply| {
             let layout = Layout::of(reply, with_scores);
             layout.open(reply, ranks.len());
-            let members = set.into_iter().flat_map(|set| walk(set, ranks.clone(), downwards));
+            let members = set.into_iter().flat_map(|set| set.walk(ranks.clone(), downwards));
             members.for_each(|(member, score)| layout.member(reply, member, score));
         });
         Ok(())
     });
-}
-
-/// The members of a range, in either direction.
-pub(super) fn walk(
-    set: SortedSetRef<'_>,
-    ranks: Range<usize>,
-    downwards: bool,
-) -> impl Iterator<Item = (Item<'_>, Score)> {
-    let up = (!downwards).then(|| set.upwards(ranks.start));
-    let down = downwards.then(|| set.downwards(ranks.end.saturating_sub(1)));
-    up.into_iter().flatten().chain(down.into_iter().flatten()).take(ranks.len())
 }
 
 /// `ZRANGESTORE destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
@@ -178,7 +165,7 @@ pub fn zrangestore(call: &mut Call<'_>) {
         let source = call.place(2);
         call.read_collection::<SortedSet>(source)?;
         let set = call.seen::<SortedSet>(source);
-        let members = || set.into_iter().flat_map(|set| walk(set, request.ranks(set), false));
+        let members = || set.into_iter().flat_map(|set| set.walk(request.ranks(set), false));
         call.room_for_result(members().map(|(member, _)| member.len()))?;
         let mut found = SortedSet::default();
         for (member, score) in members() {

@@ -30,7 +30,7 @@ pub struct Bounds {
 #[derive(Default, Debug)]
 pub struct Table {
     /// With their readers in the order of their ids.
-    keys: Members<(Bytes, Ids)>,
+    keys: Members<Vec<(Bytes, Ids)>>,
     /// What they take.
     bytes: usize,
     /// The key that is forgotten next, about in the order in which they came.
@@ -41,8 +41,8 @@ pub struct Table {
 impl Table {
     /// A client is about to read a key. Of its earlier readers only one that `is_there` makes it take more room.
     pub fn remember(&mut self, key: &[u8], id: u64, is_there: impl Fn(u64) -> bool) {
-        match self.keys.find(key).and_then(|index| self.keys.get_mut(index)) {
-            Some((_, ids)) => {
+        match self.keys.find(key).map(|index| self.keys.value_mut(index)) {
+            Some(ids) => {
                 if ids.binary_search(&id).is_ok() {
                     return;
                 }

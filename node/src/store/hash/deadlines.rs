@@ -5,7 +5,7 @@
 
 use crate::store::allocator::fitting;
 use crate::store::gather::{Mover, Scattered};
-use crate::store::member::Member;
+use crate::store::item::OwnedItem;
 use crate::store::packed::fits_flat;
 use crate::store::{Collection, Score, SortedSet, SortedSetChange};
 
@@ -100,7 +100,7 @@ impl Deadlines {
     }
 
     /// At most `count` of those, the earliest first.
-    pub fn due(&self, now_ms: u64, count: usize) -> Vec<Member> {
+    pub fn due(&self, now_ms: u64, count: usize) -> Vec<OwnedItem> {
         let due = self.fields.view().upwards(0).take_while(|(_, score)| deadline_of(*score) < now_ms);
         due.take(count).map(|(field, _)| field.into()).collect()
     }
@@ -142,7 +142,7 @@ mod tests {
                     assert_eq!(it.hidden(), it.count_due(it.now_ms));
                     it.hide(now);
                     assert_eq!((it.get(&[field]), it.hidden()), (deadline, it.due(now, usize::MAX).len()));
-                    (it.clone(), it.first(), Vec::from_iter(it.due(now, 5).iter().map(|field| field[0])))
+                    (it.clone(), it.first(), Vec::from_iter(it.due(now, 5).iter().map(|field| field.item()[0])))
                 });
                 prop_assert_eq!(one, other);
             }

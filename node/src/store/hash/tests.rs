@@ -44,7 +44,7 @@ proptest! {
         prop_assert!(hash.view().iter().all(|(field, value)| model.get(&*field).map(Item::from) == Some(value)));
         prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at) == Some(pair)));
         if let Form::Table(table) = hash.form {
-            prop_assert_eq!(table.texts, table.fields.iter().map(Field::len).collect());
+            prop_assert_eq!(table.bytes, model.iter().map(|(field, value)| field.len() + value.len()).sum::<usize>());
         }
     }
 

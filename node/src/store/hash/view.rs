@@ -7,8 +7,7 @@ use either::Either;
 
 use super::{Deadlines, Field, Form, Hash, Table};
 use crate::store::collection::{Collection, Scan};
-use crate::store::item::Item;
-use crate::store::member::Member;
+use crate::store::item::{Item, OwnedItem};
 use crate::store::packed::{PackedRef, Word};
 use crate::store::value::ValueRef;
 
@@ -144,14 +143,14 @@ impl<'a> HashRef<'a> {
 
     /// At most `count` of the fields whose deadline lies before `now_ms`, the earliest first.
     #[must_use]
-    pub fn due(self, now_ms: u64, count: usize) -> Vec<Member> {
+    pub fn due(self, now_ms: u64, count: usize) -> Vec<OwnedItem> {
         self.deadlines.map_or_else(Vec::new, |deadlines| deadlines.due(now_ms, count))
     }
 
     pub(super) fn find(self, field: &[u8]) -> Option<Item<'a>> {
         match self.form {
             FormRef::Packed(packed) | FormRef::Flat(packed) => packed.partner(field).map(Item::from),
-            FormRef::Table(table) => Some(table.fields.named(field)?.parts().1),
+            FormRef::Table(table) => table.find(field).map(|(_, value)| value),
         }
     }
 
@@ -170,7 +169,7 @@ impl<'a> HashRef<'a> {
     fn at(self, index: usize) -> Option<(Item<'a>, Item<'a>)> {
         match self.form {
             FormRef::Packed(packed) | FormRef::Flat(packed) => packed.pair(index).map(spelled),
-            FormRef::Table(table) => table.fields.get(index).map(parts),
+            FormRef::Table(table) => table.fields.get(index).map(Field::parts),
         }
     }
 
@@ -211,7 +210,7 @@ impl<'a> HashRef<'a> {
     pub fn all(self) -> impl Iterator<Item = (Item<'a>, Item<'a>)> {
         match self.form {
             FormRef::Packed(packed) | FormRef::Flat(packed) => Either::Left(packed.pairs().map(spelled)),
-            FormRef::Table(table) => Either::Right(table.fields.iter().map(parts)),
+            FormRef::Table(table) => Either::Right(table.fields.iter().map(Field::parts)),
         }
     }
 
@@ -230,7 +229,7 @@ impl<'a> HashRef<'a> {
     pub fn item_bytes(self) -> usize {
         match self.form {
             FormRef::Packed(packed) | FormRef::Flat(packed) => packed.text_bytes(),
-            FormRef::Table(table) => table.texts.lengths,
+            FormRef::Table(table) => table.bytes,
         }
     }
 
@@ -248,12 +247,6 @@ impl<'a> HashRef<'a> {
 #[inline]
 fn spelled<'a>((field, value): (Word<'a>, Word<'a>)) -> (Item<'a>, Item<'a>) {
     (field.into(), value.into())
-}
-
-#[inline]
-fn parts(field: &Field) -> (Item<'_>, Item<'_>) {
-    let (name, value) = field.parts();
-    (name.into(), value)
 }
 
 impl Collection for Hash {

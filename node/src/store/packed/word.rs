@@ -17,7 +17,8 @@ use crate::store::integer::{self, INTEGER_TEXT_MAX};
 use crate::store::item::Item;
 use crate::store::value::StringRef;
 
-const LONG: u8 = 0x7f;
+/// The first byte of a longer text; below it stands the length of a shorter one.
+pub(super) const LONG: u8 = 0x7f;
 const INTEGER: u8 = 0x80;
 /// Bytes before a longer text, and behind it.
 const LONG_EDGE: usize = 3;

@@ -55,7 +55,7 @@ proptest! {
         let (added, built) = (set.view().iter().collect::<Set>(), Set::of_distinct(set.view().iter()));
         prop_assert!(added == set && built == set && built.view().form() == added.view().form());
         if let Form::Table(table) = set.0 {
-            prop_assert_eq!(table.texts, model.iter().map(Vec::len).collect());
+            prop_assert_eq!(table.bytes, model.iter().map(Vec::len).sum::<usize>());
         }
     }
 }

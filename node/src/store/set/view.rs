@@ -3,12 +3,12 @@
 //! For: finding, walking and counting members.
 //! Not here: the forms, and what changes a set (`set`).
 
-use super::{Form, Set, Table};
+use super::{Form, Member, Set, Table};
 use crate::store::collection::Scan;
 use crate::store::int_set::IntSetRef;
 use crate::store::integer;
 use crate::store::item::{Item, OwnedItem};
-use crate::store::member::Member;
+use crate::store::members::Layout;
 use crate::store::packed::PackedRef;
 use crate::store::value::StringRef;
 
@@ -142,7 +142,7 @@ impl<'a> SetRef<'a> {
         match self.0 {
             FormRef::Integers(integers) => integers.get(index).map(StringRef::Integer),
             FormRef::Packed(packed) | FormRef::Flat(packed) => packed.get(index).map(StringRef::from),
-            FormRef::Table(table) => table.members.get(index).map(|member| StringRef::Bytes(member)),
+            FormRef::Table(table) => table.members.get(index).map(Member::name).map(StringRef::Bytes),
         }
     }
 
@@ -160,7 +160,7 @@ impl<'a> SetRef<'a> {
         match self.0 {
             FormRef::Integers(_) | FormRef::Packed(_) => None,
             FormRef::Flat(items) => items.get(index).map(Item::from),
-            FormRef::Table(table) => table.members.get(index).map(Member::item),
+            FormRef::Table(table) => table.members.get(index).map(|member| member.item_from(0)),
         }
     }
 
@@ -188,7 +188,7 @@ impl<'a> SetRef<'a> {
                 (None, Some(packed.iter().map(StringRef::from)), None)
             }
             FormRef::Table(table) => {
-                (None, None, Some(table.members.iter().map(|member| StringRef::Bytes(member))))
+                (None, None, Some(table.members.iter().map(Member::name).map(StringRef::Bytes)))
             }
         };
         let small = integers.into_iter().flatten().chain(packed.into_iter().flatten());
@@ -211,7 +211,7 @@ impl<'a> SetRef<'a> {
             // An integer is written in digits.
             FormRef::Integers(integers) => 20 * integers.len(),
             FormRef::Packed(packed) | FormRef::Flat(packed) => packed.text_bytes(),
-            FormRef::Table(table) => table.texts.lengths,
+            FormRef::Table(table) => table.bytes,
         }
     }
 

@@ -32,11 +32,11 @@ impl Model {
             prop_assert_eq!(set.rank(member), Some(rank));
             prop_assert_eq!(set.score(member), Some(*score));
             prop_assert!(set.upwards(rank).eq(order[rank..].iter().copied()));
-            prop_assert!(set.downwards(rank).eq(order[..=rank].iter().rev().copied()));
+            prop_assert!(set.walk(0..rank + 1, true).eq(order[..=rank].iter().rev().copied()));
             let below = order.iter().filter(|(_, other)| other < score).count();
             prop_assert_eq!(set.count_by_score(|other| other < *score), below);
         }
-        prop_assert_eq!(set.upwards(order.len()).chain(set.downwards(order.len())).count(), 0);
+        prop_assert_eq!(set.upwards(order.len()).chain(set.walk(0..0, true)).count(), 0);
         prop_assert!(set.iter().enumerate().all(|(at, pair)| set.nth(at) == Some(pair)));
         prop_assert_eq!(set.iter().count(), order.len());
         let collected: SortedSet = self.order.iter().map(|(score, member)| (&member[..], *score)).collect();
@@ -85,7 +85,7 @@ proptest! {
         }
         model.compare(set.view())?;
         if let Form::Table(table) = &set.0 {
-            prop_assert_eq!(table.texts, model.scores.keys().map(Vec::len).collect());
+            prop_assert_eq!(table.bytes, model.scores.keys().map(Vec::len).sum::<usize>());
             prop_assert_eq!(table.ranks.upwards(0).count(), set.view().len());
         }
         for member in model.scores.clone().into_keys().skip(3) {

@@ -3,9 +3,11 @@
 //! For: all that can be asked of one, whichever form it has and wherever it lies.
 //! Not here: its forms, and changing it (`sorted_set`).
 
-use either::Either;
+use std::ops::Range;
 
-use super::{Form, Pair, SortedSet, Table, score_of, spelled};
+use either::Either::{Left, Right};
+
+use super::{Form, Pair, Scored, SortedSet, Table, score_of, spelled};
 use crate::store::collection::{Collection, Scan};
 use crate::store::item::Item;
 use crate::store::packed::PackedRef;
@@ -125,26 +127,29 @@ impl<'a> SortedSetRef<'a> {
 
     /// The members from `rank` on, lowest scores first; long ones are held.
     pub fn upwards(self, rank: usize) -> impl Iterator<Item = Pair<'a>> {
-        match self.0 {
-            FormRef::Packed(packed) => Either::Left(packed.tail(rank.saturating_mul(2)).pairs().map(spelled)),
-            FormRef::Table(table) => {
-                Either::Right(table.ranks.upwards(rank).filter_map(|item| table.pair(item)))
-            }
-        }
+        self.walk(rank.min(self.len())..self.len(), false)
     }
 
-    /// The members from `rank` on, highest scores first; none if there is no such rank.
-    pub fn downwards(self, rank: usize) -> impl Iterator<Item = Pair<'a>> {
+    /// The members of ranks that there are, in either direction.
+    pub fn walk(self, ranks: Range<usize>, downwards: bool) -> impl Iterator<Item = Pair<'a>> {
+        // Each is cut short by itself: so the form is asked for once, not for each member.
+        let count = ranks.len();
         match self.0 {
+            FormRef::Packed(packed) if downwards => {
+                let mut items = packed.front(2 * ranks.end.min(self.len())).iter().rev();
+                let pairs = std::iter::from_fn(move || items.next().zip(items.next()));
+                Left(Left(pairs.take(count).map(|(score, member)| spelled((member, score)))))
+            }
             FormRef::Packed(packed) => {
-                let mut items = packed.front(if rank < self.len() { 2 * (rank + 1) } else { 0 }).iter().rev();
-                Either::Left(std::iter::from_fn(move || {
-                    let score = items.next()?;
-                    Some(spelled((items.next()?, score)))
-                }))
+                Left(Right(packed.tail(2 * ranks.start).pairs().take(count).map(spelled)))
             }
             FormRef::Table(table) => {
-                Either::Right(table.ranks.downwards(rank).filter_map(|item| table.pair(item)))
+                let items = if downwards {
+                    Left(table.ranks.downwards(ranks.end.saturating_sub(1)).take(count))
+                } else {
+                    Right(table.ranks.upwards(ranks.start).take(count))
+                };
+                Right(items.filter_map(|item| table.pair(item)))
             }
         }
     }
@@ -173,10 +178,8 @@ impl<'a> SortedSetRef<'a> {
     /// All members in the set's own order, which is not that of scores.
     pub fn iter(self) -> impl Iterator<Item = Pair<'a>> {
         match self.0 {
-            FormRef::Packed(packed) => Either::Left(packed.pairs().map(spelled)),
-            FormRef::Table(table) => {
-                Either::Right(table.members.iter().map(|(member, score)| (member.item(), *score)))
-            }
+            FormRef::Packed(packed) => Left(packed.pairs().map(spelled)),
+            FormRef::Table(table) => Right(table.members.iter().map(Scored::pair)),
         }
     }
 
@@ -194,7 +197,7 @@ impl<'a> SortedSetRef<'a> {
     pub fn item_bytes(self) -> usize {
         match self.0 {
             FormRef::Packed(packed) => packed.text_bytes(),
-            FormRef::Table(table) => table.texts.lengths,
+            FormRef::Table(table) => table.bytes,
         }
     }
 

@@ -146,7 +146,7 @@ proptest! {
                     for (value, _) in model.values_mut() {
                         if let Value::Hash(hash) = value {
                             for field in hash.view().due(now_ms, usize::MAX) {
-                                hash.apply(&HashChange::Delete { field: &field });
+                                hash.apply(&HashChange::Delete { field: &field.item() });
                             }
                         }
                     }
