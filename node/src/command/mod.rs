@@ -17,6 +17,7 @@ use crate::replication::effect::{Effect, Effects, Reach};
 use crate::script::Scripts;
 use crate::store::keyspace::{Keyspace, Place, seconds};
 use crate::store::limit::Leeway;
+use crate::store::packed::Word;
 use crate::store::{
     Change, Classes, Collection, EntryRef, Garbage, Item, Kind, Open, Source, StringRef, StringValue, Value,
     ValueRef,
@@ -226,9 +227,15 @@ impl<'a> Call<'a> {
 
     /// May a key be set to this collection as a whole? Its copies get it in one message.
     fn fits(&self, value: ValueRef<'_>) -> Result<(), Stop> {
-        let bytes = value.state_bytes().saturating_add(self.effects.rope().len());
-        let is_collection = !matches!(value, ValueRef::String(_));
-        if is_collection && self.effects.is_recording() && bytes > WHOLE_BYTES_MAX {
+        let is_over = |bytes: usize| bytes.saturating_add(self.effects.rope().len()) > WHOLE_BYTES_MAX;
+        let is_too_large = match value {
+            _ if !self.effects.is_recording() || !is_over(value.state_bytes()) => false,
+            ValueRef::String(_) => false,
+            // It was taken to be of integers, whose texts are longer.
+            ValueRef::List(list) => is_over(list.iter().map(|item| Word::Text(&item).packed_bytes()).sum()),
+            _ => true,
+        };
+        if is_too_large {
             return Err(TOO_LARGE.into());
         }
         Ok(())

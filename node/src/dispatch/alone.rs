@@ -44,6 +44,7 @@ const LISTED_MAX: usize = 512;
 pub fn runs_alone(spec: &CommandSpec, args: &Args<'_>) -> bool {
     debug::sleep(spec, args).is_some()
         || is_for_the_cluster(spec.id)
+        || matches!(spec.id, CommandId::ClientList | CommandId::ClientKill | CommandId::ClientUnblock)
         || functions::runs_alone(spec.id)
         || settings::runs_alone(spec.id, args)
 }
@@ -77,9 +78,6 @@ fn is_for_the_cluster(id: CommandId) -> bool {
         CommandId::Info
             | CommandId::Shutdown
             | CommandId::Wait
-            | CommandId::ClientList
-            | CommandId::ClientKill
-            | CommandId::ClientUnblock
             | CommandId::SwapDb
             | CommandId::FlushDb
             | CommandId::FlushAll

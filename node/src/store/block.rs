@@ -74,7 +74,7 @@ impl Block {
 
     /// What its items would take if they were packed, bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.long.as_ref().map_or(self.packed.bytes(), |long| Word::Text(long).bytes())
+        self.long.as_ref().map_or(self.packed.bytes(), |long| Word::Text(long).packed_bytes())
     }
 
     /// What it holds on the heap, bytes.

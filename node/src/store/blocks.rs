@@ -151,10 +151,10 @@ impl Blocks {
         }
         let (block, offset) = self.locate(index);
         let (items, word) = (&self.row[block], Word::from(&*item));
-        let old = items.packed.get(offset).map_or(0, Word::bytes);
+        let old = items.packed.get(offset).map_or(0, Word::packed_bytes);
         if items.len() == 1 {
             self.edit(block, |items| *items = item.into());
-        } else if items.bytes() - old + word.bytes() <= BLOCK_BYTES {
+        } else if items.bytes() - old + word.packed_bytes() <= BLOCK_BYTES {
             self.edit(block, |items| items.packed.replace(offset, word));
         } else {
             self.edit(block, |items| items.packed.remove(offset, 1));
@@ -215,7 +215,7 @@ impl Blocks {
     }
 
     fn has_room(&self, block: usize, word: Word<'_>) -> bool {
-        self.row.get(block).is_some_and(|items| items.bytes() + word.bytes() <= BLOCK_BYTES)
+        self.row.get(block).is_some_and(|items| items.bytes() + word.packed_bytes() <= BLOCK_BYTES)
     }
 
     /// Changes a block, with the accounts.

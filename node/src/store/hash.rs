@@ -175,8 +175,8 @@ impl Hash {
         let fields = items.len() / 2 + usize::from(index.is_none());
         let words = [field, &value].map(Word::from);
         let bytes = || match index.and_then(|index| items.get(2 * index + 1)) {
-            Some(old) => items.bytes() - old.bytes() + words[1].bytes(),
-            None => items.bytes() + words[0].bytes() + words[1].bytes(),
+            Some(old) => items.bytes() - old.packed_bytes() + words[1].packed_bytes(),
+            None => items.bytes() + words[0].packed_bytes() + words[1].packed_bytes(),
         };
         let fits = if is_flat { fits_flat(fields, bytes()) } else { fields <= PACKED_FIELDS_MAX };
         match index {

@@ -1,7 +1,7 @@
 //! An item of a list, a member, or the value of a field, as readers get it.
 //!
 //! For: answering with a long one, and handing it to copies, without copying it under a partition's lock.
-//! Not here: where it is kept (`blocks`, `member`, `hash::field`), where it comes from (`source`).
+//! Not here: where it is kept (`packed`, `blocks`, `members`), where it comes from (`source`).
 
 use std::borrow::{Borrow, Cow};
 use std::fmt;

@@ -8,7 +8,7 @@ use super::blocks::{BLOCK_BYTES, Blocks};
 use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
-use super::packed::{Packed, PackedRef, SPELLED_BYTES_MORE, Word};
+use super::packed::{Packed, PackedRef, Word, text_bytes};
 use super::value::ValueRef;
 use super::workbench;
 
@@ -166,10 +166,10 @@ impl<'a> ListRef<'a> {
         self.blocks(0).flat_map(BlockRef::words).map(move |found| found == item)
     }
 
-    /// Bytes of all items as texts with their lengths, or somewhat more.
+    /// Bytes of all items as texts with their lengths, at most.
     #[must_use]
     pub fn text_bytes(self) -> usize {
-        self.item_bytes() + SPELLED_BYTES_MORE * self.len()
+        text_bytes(self.len(), self.item_bytes())
     }
 
     /// Bytes of all items as they are packed.
@@ -251,7 +251,7 @@ impl List {
     fn insert(&mut self, index: usize, item: Item<'_>) {
         let word = Word::from(&*item);
         match &mut self.0 {
-            Form::Packed(packed) if packed.bytes() + word.bytes() <= BLOCK_BYTES => {
+            Form::Packed(packed) if packed.bytes() + word.packed_bytes() <= BLOCK_BYTES => {
                 packed.insert(index, [word]);
             }
             _ => self.blocks_mut().insert(index, item),
@@ -261,7 +261,7 @@ impl List {
     fn replace(&mut self, index: usize, item: Item<'_>) {
         let word = Word::from(&*item);
         match &mut self.0 {
-            Form::Packed(packed) if packed.bytes() + word.bytes() <= BLOCK_BYTES => {
+            Form::Packed(packed) if packed.bytes() + word.packed_bytes() <= BLOCK_BYTES => {
                 packed.replace(index, word);
             }
             _ => self.blocks_mut().replace(index, item),

@@ -10,7 +10,7 @@ mod word;
 
 use std::ops::Range;
 
-pub use self::word::{SPELLED_BYTES_MORE, Word};
+pub use self::word::{Word, text_bytes};
 use super::allocator::roomy;
 use super::equal::are_equal;
 use super::gather::Mover;
@@ -83,10 +83,10 @@ impl<'a> PackedRef<'a> {
         self.bytes
     }
 
-    /// Bytes of all items as texts with their lengths, or somewhat more.
+    /// Bytes of all items as texts with their lengths, at most.
     #[must_use]
     pub fn text_bytes(self) -> usize {
-        self.bytes.len() + SPELLED_BYTES_MORE * self.len()
+        text_bytes(self.len(), self.bytes.len())
     }
 
     /// The items, from the first on.
@@ -256,9 +256,9 @@ impl Packed {
     /// Adds items before the one with index `index`; at the end if there is none.
     pub fn insert<const COUNT: usize>(&mut self, index: usize, items: [Word<'_>; COUNT]) {
         let mut at = self.start(index);
-        self.splice(at, 0, items.iter().map(|item| item.bytes()).sum());
+        self.splice(at, 0, items.iter().map(|item| item.packed_bytes()).sum());
         for item in items {
-            let end = at + item.bytes();
+            let end = at + item.packed_bytes();
             item.write(&mut self.bytes[at..end]);
             at = end;
         }
@@ -273,10 +273,10 @@ impl Packed {
     /// Puts another item in the place of the one with this index, which is there.
     pub fn replace(&mut self, index: usize, item: Word<'_>) {
         let Some(old) = self.as_ref().place(index) else { return };
-        if old.len() != item.bytes() {
-            self.splice(old.start, old.len(), item.bytes());
+        if old.len() != item.packed_bytes() {
+            self.splice(old.start, old.len(), item.packed_bytes());
         }
-        item.write(&mut self.bytes[old.start..][..item.bytes()]);
+        item.write(&mut self.bytes[old.start..][..item.packed_bytes()]);
     }
 
     /// Removes `count` items from `index` on, or as many as there are.
@@ -321,7 +321,7 @@ impl Packed {
         let mut to = from;
         while left > 0 && from < self.bytes.len() {
             let found = PackedRef::new(&self.bytes[from..], 1).iter().next().expect("an item begins there");
-            let bytes = found.bytes();
+            let bytes = found.packed_bytes();
             if found == item {
                 (self.len, left) = (self.len - 1, left - 1);
             } else {
@@ -476,7 +476,7 @@ mod tests {
                     prop_assert_eq!(packed.as_ref().position(item, 1), model.iter().position(|it| it == item));
                 }
                 prop_assert_eq!(packed.get(model.len()), None);
-                prop_assert_eq!(packed.bytes(), model.iter().map(|item| Word::from(&item[..]).bytes()).sum::<usize>());
+                prop_assert_eq!(packed.bytes(), model.iter().map(|item| Word::from(&item[..]).packed_bytes()).sum::<usize>());
             }
         }
     }

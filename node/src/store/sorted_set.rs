@@ -310,14 +310,6 @@ impl Scattered for SortedSet {
     }
 }
 
-impl<'a> FromIterator<(&'a [u8], Score)> for SortedSet {
-    fn from_iter<T: IntoIterator<Item = (&'a [u8], Score)>>(pairs: T) -> Self {
-        let mut set = Self::default();
-        pairs.into_iter().for_each(|(member, score)| set.put(member, score));
-        set
-    }
-}
-
 impl PartialEq for SortedSet {
     fn eq(&self, other: &Self) -> bool {
         self.view() == other.view()

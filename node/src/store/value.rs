@@ -202,11 +202,11 @@ impl<'a> ValueRef<'a> {
         const BESIDE: usize = 10;
         match self {
             Self::String(string) => string.len(),
-            Self::Hash(hash) => hash.item_bytes() + 3 * BESIDE * hash.total(),
+            Self::Hash(hash) => hash.text_bytes() + 3 * BESIDE * hash.total(),
             Self::List(list) => list.text_bytes(),
             Self::Stream(stream) => stream.heap_bytes(),
-            Self::Set(set) => set.item_bytes() + BESIDE * set.len(),
-            Self::SortedSet(set) => set.item_bytes() + 2 * BESIDE * set.len(),
+            Self::Set(set) => set.text_bytes() + BESIDE * set.len(),
+            Self::SortedSet(set) => set.text_bytes() + 2 * BESIDE * set.len(),
         }
     }
 

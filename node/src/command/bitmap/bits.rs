@@ -7,6 +7,8 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
+use super::ones::ones;
+
 /// The bytes that an integer touches.
 pub type Window = SmallVec<[u8; 16]>;
 
@@ -94,27 +96,6 @@ fn mask(index: usize, range: &Range<usize>) -> u8 {
     let before = range.start.saturating_sub(8 * index).min(8);
     let behind = (8 * index + 8).saturating_sub(range.end).min(8);
     (0xff_u16 >> before) as u8 & (0xff_u16 << behind) as u8
-}
-
-/// The bits that are set, by the best instructions that the processor has for that.
-fn ones(bytes: &[u8]) -> u64 {
-    #[inline(always)]
-    fn count(bytes: &[u8]) -> u64 {
-        let (words, rest) = bytes.as_chunks::<8>();
-        let of_words = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones()));
-        of_words.sum::<u64>() + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
-    }
-    #[cfg(target_arch = "x86_64")]
-    #[expect(unsafe_code, reason = "instructions that not every processor has")]
-    if is_x86_feature_detected!("avx2") {
-        #[target_feature(enable = "avx2")]
-        fn count_widely(bytes: &[u8]) -> u64 {
-            count(bytes)
-        }
-        // SAFETY: this one has them.
-        return unsafe { count_widely(bytes) };
-    }
-    count(bytes)
 }
 
 #[cfg(test)]

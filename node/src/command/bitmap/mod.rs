@@ -16,6 +16,7 @@ use bits::Bits;
 
 mod bits;
 mod field;
+mod ones;
 #[cfg(test)]
 mod tests;
 

@@ -151,11 +151,9 @@ mod tests {
 
     fn set(len: usize) -> crate::store::SortedSet {
         let members: Vec<_> = (0..len).map(|number| format!("{number:03}")).collect();
-        members
-            .iter()
-            .enumerate()
-            .map(|(at, name)| (name.as_bytes(), Score::new(at as f64).unwrap()))
-            .collect()
+        let pairs =
+            members.iter().enumerate().map(|(at, name)| (name.into(), Score::new(at as f64).unwrap()));
+        crate::store::SortedSet::of_distinct(pairs)
     }
 
     proptest! {

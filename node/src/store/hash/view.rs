@@ -226,7 +226,7 @@ impl<'a> HashRef<'a> {
 
     /// Bytes of all fields and values, or somewhat more.
     #[must_use]
-    pub fn item_bytes(self) -> usize {
+    pub fn text_bytes(self) -> usize {
         match self.form {
             FormRef::Packed(packed) | FormRef::Flat(packed) => packed.text_bytes(),
             FormRef::Table(table) => table.bytes,

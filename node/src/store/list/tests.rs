@@ -89,7 +89,7 @@ fn check(list: &List, model: &Model) {
         assert_eq!(list.view().get(at), model.get(at).map(Item::from));
         assert!(list.view().items_from(at).eq(model.range(at..).map(Item::from)));
     }
-    let bytes: usize = model.iter().map(|item| Word::from(&item[..]).bytes()).sum();
+    let bytes: usize = model.iter().map(|item| Word::from(&item[..]).packed_bytes()).sum();
     match &list.0 {
         Form::Packed(packed) => assert!(packed.bytes() == bytes && bytes <= BLOCK_BYTES),
         Form::Blocks(blocks) => {

@@ -43,7 +43,7 @@ pub struct Shelved<'a> {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "it is only handed on")]
 pub enum Loose {
-    /// Of at most [`JOINED_BYTES_MAX`].
+    /// One that may stand beside others.
     Short(SmallVec<[u8; 256]>),
     /// Of any length.
     Apart(Text),
@@ -86,12 +86,6 @@ impl<'a> Shelved<'a> {
     #[inline]
     pub fn bytes_from(self, start: usize) -> &'a [u8] {
         self.tail.map_or(&self.bytes[start..], |tail| tail)
-    }
-
-    /// Its length with that item, bytes.
-    #[must_use]
-    pub fn total_bytes(self) -> usize {
-        self.bytes.len() + self.tail.map_or(0, Bytes::len)
     }
 }
 

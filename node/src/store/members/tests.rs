@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A name of four bytes, and a value.
+/// A name of four bytes, a mark of one, and a value.
 #[derive(Clone, Default, Debug)]
 struct Numbered;
 
@@ -19,18 +19,18 @@ impl Layout for Numbered {
 type Strings = Members<Shelves<Numbered>>;
 
 fn string(number: u32, length: usize) -> Loose {
-    Loose::new(&[&number.to_le_bytes()], (&vec![number as u8; length]).into())
+    Loose::new(&[&number.to_le_bytes(), &[0]], (&vec![number as u8; length]).into())
 }
 
-/// `model`: the number and the length of each.
-fn check(members: &Strings, model: &[(u32, usize)]) {
+/// `model`: the number, the length and the mark of each.
+fn check(members: &Strings, model: &[(u32, usize, u8)]) {
     members.places.check(model.len());
     members.blocks.iter().for_each(|block| block.check());
     assert_eq!(members.blocks.iter().map(|block| block.heap_bytes()).sum::<usize>(), members.block_bytes);
     assert_eq!((members.len(), members.iter().count()), (model.len(), model.len()));
-    for (index, (found, &(number, length))) in members.iter().zip(model).enumerate() {
+    for (index, (found, &(number, length, mark))) in members.iter().zip(model).enumerate() {
         assert_eq!(members.find(&number.to_le_bytes()), Some(index));
-        assert_eq!(found.bytes_from(4), vec![number as u8; length]);
+        assert_eq!((found.bytes[4], found.bytes_from(5)), (mark, &vec![number as u8; length][..]));
     }
     assert!(members.get(model.len()).is_none());
 }
@@ -38,9 +38,9 @@ fn check(members: &Strings, model: &[(u32, usize)]) {
 /// Mostly short; around the longest that is joined; and one in so many shared, or held.
 fn length(seed: usize, rarity: usize) -> usize {
     if seed.is_multiple_of(rarity) {
-        [221, 600, 70_000][seed % 7 / 3]
+        [220, 600, 70_000][seed % 7 / 3]
     } else {
-        [0, 5, 30, 220][seed % 13 / 4]
+        [0, 5, 30, 219][seed % 13 / 4]
     }
 }
 
@@ -51,25 +51,29 @@ proptest! {
         runs in proptest::collection::vec((any::<bool>(), 0..4000u32, 1..2000u32, 0..1000usize), 1..10),
         rarity in proptest::sample::select(vec![50, 1000, usize::MAX]),
     ) {
-        let (mut members, mut model) = (Strings::default(), Vec::new());
+        let (mut members, mut model) = (Strings::default(), Vec::<(u32, usize, u8)>::new());
         for (is_removed, first, count, seed) in runs {
             let before = (members.clone(), model.clone());
             for number in first..first + count {
                 let length = length(1 + seed + number as usize, rarity);
                 match members.find(&number.to_le_bytes()) {
                     Some(index) if is_removed => {
-                        prop_assert_eq!(model.swap_remove(index), (number, length_at(&members, index)));
+                        prop_assert_eq!(model.swap_remove(index).0, number);
                         prop_assert!(members.swap_remove(index).is_some());
                     }
                     Some(index) => {
-                        members.replace(index, string(number, length));
-                        members.overwrite(index, 0, &number.to_le_bytes());
-                        model[index] = (number, length);
+                        if number.is_multiple_of(2) {
+                            members.replace(index, string(number, length));
+                            model[index] = (number, length, 0);
+                        } else {
+                            model[index].2 += 1;
+                            members.overwrite(index, 4, &[model[index].2]);
+                        }
                     }
                     None if is_removed => {}
                     None => {
                         prop_assert_eq!(members.push(string(number, length)), model.len());
-                        model.push((number, length));
+                        model.push((number, length, 0));
                     }
                 }
             }
@@ -96,10 +100,6 @@ proptest! {
     }
 }
 
-fn length_at(members: &Strings, index: usize) -> usize {
-    members.get(index).map_or(0, |found| found.total_bytes() - 4)
-}
-
 #[test]
 fn what_one_change_moves_is_bounded_and_memory_follows_the_number_of_items() {
     const BYTES: usize = 20;
@@ -107,7 +107,7 @@ fn what_one_change_moves_is_bounded_and_memory_follows_the_number_of_items() {
     let beside_each = |members: &Strings| members.heap_bytes() / members.len() - BYTES;
     for number in 0..300_000 {
         let before = members.heap_bytes();
-        members.push(string(number, BYTES - 4));
+        members.push(string(number, BYTES - 5));
         largest = largest.max(members.heap_bytes().saturating_sub(before));
         assert!(members.len() < 4 * BLOCK_ITEMS || beside_each(&members) < 26, "at {number}");
     }

@@ -22,8 +22,6 @@ pub(super) const LONG: u8 = 0x7f;
 const INTEGER: u8 = 0x80;
 /// Bytes before a longer text, and behind it.
 const LONG_EDGE: usize = 3;
-/// So many bytes more than it is packed in may the text of an item have, with a byte for its length.
-pub const SPELLED_BYTES_MORE: usize = INTEGER_TEXT_MAX + 1 - (1 + size_of::<i64>());
 
 // No longer item is packed.
 const _: () = assert!(HELD_BYTES_MIN - 1 <= u16::MAX as usize);
@@ -31,10 +29,10 @@ const _: () = assert!(HELD_BYTES_MIN - 1 <= u16::MAX as usize);
 /// An item as it is packed. Strings become words by [`From`], so that equal ones are equal words.
 #[derive(Clone, Copy, Eq, Debug)]
 pub enum Word<'a> {
-    /// Any other string; one that is written has under 64 KiB.
-    Text(&'a [u8]),
     /// It stands for its decimal digits.
     Integer(i64),
+    /// Any other string; one that is written has under 64 KiB.
+    Text(&'a [u8]),
 }
 
 impl<'a> From<&'a [u8]> for Word<'a> {
@@ -89,7 +87,7 @@ impl<'a> Word<'a> {
     /// What it takes, bytes.
     #[must_use]
     #[inline]
-    pub fn bytes(self) -> usize {
+    pub fn packed_bytes(self) -> usize {
         match self {
             Self::Text(text) => text.len() + if text.len() < LONG.into() { 2 } else { 2 * LONG_EDGE },
             Self::Integer(number) => 2 + middle_bytes(zigzag(number)),
@@ -107,7 +105,7 @@ impl<'a> Word<'a> {
         }
     }
 
-    /// Writes it into `room`, which has exactly its [bytes](Self::bytes).
+    /// Writes it into `room`, which has exactly its [bytes](Self::packed_bytes).
     pub(super) fn write(self, room: &mut [u8]) {
         let [first, middle @ .., last] = room else { unreachable!("each has two ends") };
         (*first, *last) = (self.head(), self.head());
@@ -152,6 +150,14 @@ pub(super) fn measure(edge: u8, length: impl FnOnce() -> [u8; 2]) -> usize {
     }
 }
 
+/// What so many items, which are packed in so many bytes, take at most as texts with their lengths. That is for integers: texts
+/// take no more than they are packed in.
+#[must_use]
+pub fn text_bytes(items: usize, packed_bytes: usize) -> usize {
+    const MORE_EACH: usize = INTEGER_TEXT_MAX + 1 - (1 + size_of::<i64>());
+    packed_bytes + (MORE_EACH * items).min(packed_bytes * 3 / 2)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,8 +165,10 @@ mod tests {
     #[test]
     fn integers_take_what_their_size_needs_and_other_spellings_stay_texts() {
         let texts = ["0", "-128", "127", "128", "8000000", "1800000000000", "-9223372036854775808"];
-        assert_eq!(texts.map(|text| Word::from(text.as_bytes()).bytes()), [2, 2, 2, 3, 4, 7, 9]);
-        assert_eq!(texts[6].len() + 1, 9 + SPELLED_BYTES_MORE);
+        assert_eq!(texts.map(|text| Word::from(text.as_bytes()).packed_bytes()), [2, 2, 2, 3, 4, 7, 9]);
+        for text in texts {
+            assert!(text.len() < text_bytes(1, Word::from(text.as_bytes()).packed_bytes()), "{text}");
+        }
         for text in ["", "007", "-0", "+1", "1.0", "9223372036854775808"].map(str::as_bytes) {
             assert_eq!(Word::from(text), Word::Text(text));
         }

@@ -206,7 +206,7 @@ impl<'a> SetRef<'a> {
 
     /// Bytes of all members, or somewhat more.
     #[must_use]
-    pub fn item_bytes(self) -> usize {
+    pub fn text_bytes(self) -> usize {
         match self.0 {
             // An integer is written in digits.
             FormRef::Integers(integers) => 20 * integers.len(),

@@ -33,13 +33,17 @@ impl Model {
             prop_assert_eq!(set.score(member), Some(*score));
             prop_assert!(set.upwards(rank).eq(order[rank..].iter().copied()));
             prop_assert!(set.walk(0..rank + 1, true).eq(order[..=rank].iter().rev().copied()));
+            let middle = rank / 2..rank;
+            prop_assert!(set.walk(middle.clone(), false).eq(order[middle.clone()].iter().copied()));
+            prop_assert!(set.walk(middle.clone(), true).eq(order[middle].iter().rev().copied()));
             let below = order.iter().filter(|(_, other)| other < score).count();
             prop_assert_eq!(set.count_by_score(|other| other < *score), below);
         }
-        prop_assert_eq!(set.upwards(order.len()).chain(set.walk(0..0, true)).count(), 0);
+        prop_assert_eq!(set.upwards(order.len() + 1).count(), 0);
         prop_assert!(set.iter().enumerate().all(|(at, pair)| set.nth(at) == Some(pair)));
         prop_assert_eq!(set.iter().count(), order.len());
-        let collected: SortedSet = self.order.iter().map(|(score, member)| (&member[..], *score)).collect();
+        let mut collected = SortedSet::default();
+        set.iter().for_each(|(member, score)| collected.put(&member, score));
         let built = SortedSet::of_distinct(order.iter().rev().copied());
         prop_assert!(
             built.view().upwards(0).eq(set.upwards(0)) && built.view().form() == collected.view().form()

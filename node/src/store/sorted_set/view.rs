@@ -194,7 +194,7 @@ impl<'a> SortedSetRef<'a> {
 
     /// Bytes of all members, or somewhat more.
     #[must_use]
-    pub fn item_bytes(self) -> usize {
+    pub fn text_bytes(self) -> usize {
         match self.0 {
             FormRef::Packed(packed) => packed.text_bytes(),
             FormRef::Table(table) => table.bytes,
