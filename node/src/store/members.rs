@@ -195,22 +195,11 @@ impl<L: Layout> Members<Shelves<L>> {
 }
 
 impl<N: Deref<Target = [u8]> + Clone, V: Clone> Members<Vec<(N, V)>> {
-    /// The name and the value with this index.
-    #[must_use]
-    pub fn get(&self, index: usize) -> Option<&(N, V)> {
-        self.locate(index).map(|(block, at)| &block[at])
-    }
-
     /// The value with this index, which is there, to be changed.
     pub fn value_mut(&mut self, index: usize) -> &mut V {
         // A clone of the block has other room.
         self.on(index, |_, _| ());
         &mut Arc::make_mut(&mut self.blocks[index / BLOCK_ITEMS])[index % BLOCK_ITEMS].1
-    }
-
-    /// All items, in order.
-    pub fn iter(&self) -> impl Iterator<Item = &(N, V)> {
-        self.blocks.iter().flat_map(|block| block.iter())
     }
 
     /// All items, in order, taken out.

@@ -36,12 +36,6 @@ pub trait Scattered {
     fn gather(&mut self, mover: &mut Mover);
 }
 
-impl<T: Scattered, V> Scattered for (T, V) {
-    fn gather(&mut self, mover: &mut Mover) {
-        self.0.gather(mover);
-    }
-}
-
 /// Looks at allocations: first to count what is used of each page, then to move them.
 #[derive(Debug, Default)]
 pub struct Mover {
