@@ -9,7 +9,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use korum_protocol::resp::reply::decimal;
 use korum_protocol::resp::reply::encode_header;
 use smallvec::SmallVec;
 
@@ -128,10 +127,7 @@ macro_rules! integers {
     ($($type:ty)*) => {$(
         impl ToArgs for $type {
             fn write(&self, args: &mut Args) {
-                match i64::try_from(*self) {
-                    Ok(number) => args.push(decimal(number, &mut [0; 20])),
-                    Err(_) => args.push(self.to_string().as_bytes()),
-                }
+                args.push(itoa::Buffer::new().format(*self).as_bytes());
             }
         }
 

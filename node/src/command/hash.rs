@@ -4,12 +4,10 @@
 //! Not here: how a hash is kept (`store::hash`).
 //! Next: `random_field` picks by chance.
 
-use korum_protocol::resp::reply::decimal;
-
 use super::args::{integer, wrong_number};
 use super::scan::{self, Found, reply_head};
 use super::string::float::LongDouble;
-use super::{Call, Stop, reply_item, reply_items};
+use super::{Call, Stop, reply_item, reply_items, reply_packed, reply_string};
 use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, integer as text};
 
 mod field_deadline;
@@ -106,6 +104,9 @@ pub fn hgetall(call: &mut Call<'_>) {
         let count = hash.found.map_or(0, HashRef::len);
         hash.answer(count, move |hash, reply| {
             reply.map(count);
+            if let Some(items) = hash.and_then(HashRef::packed) {
+                return reply_packed(reply, items);
+            }
             hash.into_iter().flat_map(HashRef::iter).for_each(|(field, value)| {
                 reply.bulk(&field);
                 reply_item(reply, value);
@@ -117,25 +118,40 @@ pub fn hgetall(call: &mut Call<'_>) {
 
 /// `HKEYS key`
 pub fn hkeys(call: &mut Call<'_>) {
-    list(call, |(field, _)| field);
+    list(call, Side::Fields);
 }
 
 /// `HVALS key`
 pub fn hvals(call: &mut Call<'_>) {
-    list(call, |(_, value)| value);
+    list(call, Side::Values);
 }
 
-/// Takes a field or its value from the two.
-type Part = for<'h> fn((Item<'h>, Item<'h>)) -> Item<'h>;
+#[derive(Clone, Copy)]
+enum Side {
+    Fields,
+    Values,
+}
 
-fn list(call: &mut Call<'_>, part: Part) {
+impl Side {
+    fn of<T>(self, (field, value): (T, T)) -> T {
+        match self {
+            Self::Fields => field,
+            Self::Values => value,
+        }
+    }
+}
+
+fn list(call: &mut Call<'_>, side: Side) {
     call.answer(|call| {
         let place = call.place(1);
         let hash = call.read_whole::<Hash>(place)?;
         let count = hash.found.map_or(0, HashRef::len);
         hash.answer(count, move |hash, reply| {
             reply.array(count);
-            hash.into_iter().flat_map(HashRef::iter).for_each(|pair| reply_item(reply, part(pair)));
+            if let Some(items) = hash.and_then(HashRef::packed) {
+                return items.pairs().for_each(|pair| reply_string(reply, side.of(pair).into()));
+            }
+            hash.into_iter().flat_map(HashRef::iter).for_each(|pair| reply_item(reply, side.of(pair)));
         });
         Ok(())
     });
@@ -214,7 +230,7 @@ pub fn hincrby(call: &mut Call<'_>) {
             Some(value) => text::parse(&value).ok_or("ERR hash value is not an integer")?,
         };
         let new = old.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
-        set_kept(call, field, decimal(new, &mut [0; 20]))?;
+        set_kept(call, field, itoa::Buffer::new().format(new).as_bytes())?;
         call.notify(Classes::HASH, "hincrby", place);
         call.reply.integer(new);
         Ok(())

@@ -5,10 +5,11 @@
 //! Next: `position` searches, `transfer` takes items from one list to another, or from one of several.
 
 use korum_protocol::limits::BULK_BYTES_MAX;
+use korum_protocol::resp::ReplyWriter;
 
 use super::allowance::AROUND_BYTES;
 use super::args::{integer, is, wrong_number};
-use super::{Call, SYNTAX_ERROR, Stop, reply_item, reply_items};
+use super::{Call, SYNTAX_ERROR, Stop, reply_bounded, reply_item, reply_items, reply_packed};
 use crate::store::keyspace::Place;
 use crate::store::{Change, Classes, Item, Kind, List, ListChange, ListRef};
 
@@ -216,8 +217,14 @@ pub fn lrange(call: &mut Call<'_>) {
         let list = call.read_whole::<List>(place)?;
         let (start, count) = range(start, stop, list.found.map_or(0, ListRef::len));
         list.answer(count, move |list, reply| {
-            let items = list.into_iter().flat_map(|list| list.items_from(start));
-            if let Err(text) = reply_items(reply, BULK_BYTES_MAX, count, items) {
+            let blocks = list.into_iter().flat_map(|list| list.blocks_of(start..start + count));
+            let head = |reply: &mut ReplyWriter<'_>| reply.array(count);
+            let written =
+                reply_bounded(reply, BULK_BYTES_MAX, head, blocks, |reply, block| match block.long {
+                    Some(long) => reply.bulk_held(long),
+                    None => reply_packed(reply, block.packed),
+                });
+            if let Err(text) = written {
                 reply.error(&text);
             }
         });

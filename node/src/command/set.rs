@@ -179,7 +179,8 @@ pub fn sscan(call: &mut Call<'_>) {
     scan::walk::<Set>(call, |set, options, reply| {
         let scan = set.scan(options.cursor, options.count);
         let members = scan.items(set.iter(), |index| set.nth(index));
-        let found: Found<_> = members.filter(|member| options.wants(member.spelled(&mut [0; 20]))).collect();
+        let found: Found<_> =
+            members.filter(|member| options.wants(member.spelled(&mut itoa::Buffer::new()))).collect();
         reply_head(reply, scan.next, found.len());
         found.into_iter().for_each(|member| reply_string(reply, member));
     });

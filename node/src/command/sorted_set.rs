@@ -177,10 +177,16 @@ impl Layout {
     }
 
     fn member(self, reply: &mut ReplyWriter<'_>, member: Item<'_>, score: Score) {
+        self.around(reply, score, |reply| reply_item(reply, member));
+    }
+
+    /// The same, of a member that the caller writes.
+    #[inline(always)]
+    fn around(self, reply: &mut ReplyWriter<'_>, score: Score, member: impl FnOnce(&mut ReplyWriter<'_>)) {
         if self.in_pairs {
             reply.array(2);
         }
-        reply_item(reply, member);
+        member(reply);
         if self.with_scores {
             reply_score(reply, score);
         }

@@ -12,7 +12,7 @@
 use bytes::{Buf, BufMut, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec, resolve};
 use korum_protocol::id::{Epoch, Position};
-use korum_protocol::resp::reply::{decimal, encode_header};
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 use smallvec::SmallVec;
@@ -107,7 +107,7 @@ fn put_opening(name: &[u8], slot: u16, more: usize, out: &mut Rope) {
     encode_header(b'*', 3 + more, out.copied_mut());
     out.extend_from_slice(b"$5\r\nKORUM\r\n");
     put_word(name, out);
-    put_word(decimal(slot.into(), &mut [0; 20]), out);
+    put_word(itoa::Buffer::new().format(slot).as_bytes(), out);
 }
 
 /// Appends a copy of an argument, as a bulk string.

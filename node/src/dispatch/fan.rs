@@ -9,7 +9,6 @@ use std::ops::{ControlFlow, Range};
 use korum_protocol::command::CommandSpec;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::Args;
-use korum_protocol::resp::reply::decimal;
 use smallvec::SmallVec;
 
 use super::assemble;
@@ -46,7 +45,7 @@ impl Question {
 
     fn to(&mut self, partition: PartitionId) -> (&'static CommandSpec, Args<'_>) {
         self.text.truncate(self.same);
-        self.text.extend_from_slice(decimal(partition.into(), &mut [0; 20]));
+        self.text.extend_from_slice(itoa::Buffer::new().format(partition).as_bytes());
         self.ranges[2] = self.same..self.text.len();
         (self.spec, Args::new(&self.text, &self.ranges))
     }

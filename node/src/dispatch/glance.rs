@@ -18,7 +18,6 @@ use korum_protocol::id::Position;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::placement::slot::SLOTS;
-use korum_protocol::resp::reply::decimal;
 
 use super::notable::Sampler;
 use super::short::admitting_reads;
@@ -33,7 +32,7 @@ use crate::store::database::split;
 use crate::store::keyspace::{Place, Seen};
 use crate::store::partition::Partition;
 use crate::store::row::{AT_ONCE, ROW_BYTES};
-use crate::store::{Classes, HashPosition, StringRef};
+use crate::store::{Classes, HashPosition};
 
 /// Most keys of a glance: whole rows, for which values of 1 KiB have room.
 pub const KEYS_MAX: usize = 15 * AT_ONCE;
@@ -245,17 +244,14 @@ impl Glancer {
             if out.len() >= until {
                 return at;
             }
-            let (place, mut digits) = (Place { key, position }, None);
+            let (place, mut digits) = (Place { key, position }, itoa::Buffer::new());
             let settled = held.partition(at).and_then(|it| Some((self.settled_position(it, place)?, it)));
             let Some((position, partition)) = settled else {
                 put(Sight::Refused, out);
                 continue;
             };
             let sight = match partition.keyspace.read_short(place, row.now_ms) {
-                Seen::String(StringRef::Bytes(bytes) | StringRef::Raw(bytes)) => Sight::Value(bytes),
-                Seen::String(StringRef::Integer(number)) => {
-                    Sight::Value(decimal(number, digits.insert([0; 20])))
-                }
+                Seen::String(string) => Sight::Value(string.spelled(&mut digits)),
                 Seen::Nothing => Sight::Nothing,
                 Seen::Other => Sight::Refused,
             };

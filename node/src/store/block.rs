@@ -20,8 +20,10 @@ pub struct Block {
 /// The same, borrowed; a short list is one too.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockRef<'a> {
-    packed: PackedRef<'a>,
-    long: Option<&'a Bytes>,
+    /// The short items.
+    pub packed: PackedRef<'a>,
+    /// The long one.
+    pub long: Option<&'a Bytes>,
 }
 
 impl From<Packed> for Block {
@@ -65,7 +67,7 @@ impl Block {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.packed.len() + usize::from(self.long.is_some())
+        self.as_ref().len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -93,8 +95,17 @@ impl<'a> BlockRef<'a> {
         Self { packed: self.packed.tail(index), long: self.long.filter(|_| index == 0) }
     }
 
-    /// The items, to be compared.
-    pub(super) fn words(self) -> impl DoubleEndedIterator<Item = Word<'a>> {
+    pub(super) fn len(self) -> usize {
+        self.packed.len() + usize::from(self.long.is_some())
+    }
+
+    /// The first so many items, at least one, or all.
+    pub(super) fn front(self, count: usize) -> Self {
+        Self { packed: self.packed.front(count.min(self.packed.len())), ..self }
+    }
+
+    /// The items; a long one is not held.
+    pub fn words(self) -> impl DoubleEndedIterator<Item = Word<'a>> {
         self.packed.iter().chain(self.long.map(|long| Word::Text(long)))
     }
 

@@ -9,7 +9,6 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
 use bytes::Bytes;
-use korum_protocol::resp::reply::decimal;
 use korum_protocol::rope::HELD_BYTES_MIN;
 use smallvec::SmallVec;
 
@@ -31,7 +30,7 @@ pub enum Item<'a> {
 #[derive(Clone, Copy)]
 #[repr(align(8))] // else an item is moved in pieces that straddle those in which it was written, for which a processor stalls
 pub struct Digits {
-    /// It stands at their end.
+    /// It stands at their beginning.
     bytes: [u8; INTEGER_TEXT_MAX],
     len: u8,
 }
@@ -39,9 +38,10 @@ pub struct Digits {
 impl From<i64> for Digits {
     #[inline]
     fn from(number: i64) -> Self {
-        let mut bytes = [0; _];
-        let len = decimal(number, &mut bytes).len() as u8;
-        Self { bytes, len }
+        let (mut bytes, mut digits) = ([0; _], itoa::Buffer::new());
+        let text = digits.format(number).as_bytes();
+        bytes[..text.len()].copy_from_slice(text);
+        Self { bytes, len: text.len() as u8 }
     }
 }
 
@@ -59,7 +59,7 @@ impl<'a> Item<'a> {
         match self {
             Self::Plain(bytes) => bytes,
             Self::Held(bytes) => bytes,
-            Self::Digits(Digits { bytes, len }) => &bytes[bytes.len() - usize::from(*len)..],
+            Self::Digits(Digits { bytes, len }) => &bytes[..usize::from(*len)],
         }
     }
 

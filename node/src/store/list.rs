@@ -3,6 +3,8 @@
 //! For: the data of `LPUSH` and kin; short ones in one packed block, longer ones in a row of blocks.
 //! Not here: what a command means (`command::list`), bytes between nodes (`replication::effect`).
 
+use std::ops::Range;
+
 use super::block::BlockRef;
 use super::blocks::{BLOCK_BYTES, Blocks};
 use super::collection::Collection;
@@ -145,14 +147,23 @@ impl<'a> ListRef<'a> {
         packed.into_iter().chain(row.into_iter().flatten())
     }
 
+    /// The items with these indexes, as far as they are there, block by block.
+    pub fn blocks_of(self, indexes: Range<usize>) -> impl Iterator<Item = BlockRef<'a>> {
+        let (first, mut offset) = match self.0 {
+            FormRef::Packed(_) => (0, indexes.start),
+            FormRef::Blocks(blocks) => blocks.locate(indexes.start),
+        };
+        let mut left = indexes.len();
+        self.blocks(first).map_while(move |block| {
+            let block = (left > 0).then(|| block.tail(std::mem::take(&mut offset)).front(left))?;
+            left -= block.len();
+            Some(block)
+        })
+    }
+
     /// The items from index `start` on.
     pub fn items_from(self, start: usize) -> impl Iterator<Item = Item<'a>> {
-        let (block, offset) = match self.0 {
-            FormRef::Packed(_) => (0, start),
-            FormRef::Blocks(blocks) => blocks.locate(start),
-        };
-        let from_here = self.blocks(block).enumerate();
-        from_here.flat_map(move |(at, items)| items.tail(if at == 0 { offset } else { 0 }).iter())
+        self.blocks_of(start..self.len()).flat_map(BlockRef::iter)
     }
 
     /// The items, in order; from either end.

@@ -400,7 +400,7 @@ impl<'a> Iterator for Items<'a> {
 }
 
 impl DoubleEndedIterator for Items<'_> {
-    #[inline]
+    #[inline(always)]
     fn next_back(&mut self) -> Option<Self::Item> {
         self.next_back_place().map(|place| Word::read(&self.bytes[place]))
     }

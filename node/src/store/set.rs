@@ -155,7 +155,7 @@ impl Set {
                 (Form::Packed(packed), StringRef::Integer(number)) if packed.len() < PACKED_MEMBERS_MAX => {
                     packed.push(Word::Integer(number))
                 }
-                _ => set.add(member.spelled(&mut [0; 20])),
+                _ => set.add(member.spelled(&mut itoa::Buffer::new())),
             }
         }
         set
@@ -240,7 +240,9 @@ impl Set {
     /// Becomes a table that is not flat, in the same order.
     fn unpack(&mut self) {
         let mut table = Box::<Table>::default();
-        self.view().iter().for_each(|member| table.add(Item::Plain(member.spelled(&mut [0; 20]))));
+        self.view()
+            .iter()
+            .for_each(|member| table.add(Item::Plain(member.spelled(&mut itoa::Buffer::new()))));
         self.0 = Form::Table(table);
     }
 
@@ -284,7 +286,7 @@ impl Scattered for Set {
 impl<'a> FromIterator<StringRef<'a>> for Set {
     fn from_iter<T: IntoIterator<Item = StringRef<'a>>>(members: T) -> Self {
         let mut set = Self::default();
-        members.into_iter().for_each(|member| set.add(member.spelled(&mut [0; 20])));
+        members.into_iter().for_each(|member| set.add(member.spelled(&mut itoa::Buffer::new())));
         set
     }
 }

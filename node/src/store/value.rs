@@ -7,7 +7,6 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use korum_protocol::resp::reply::decimal;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::allocator::fitting;
@@ -309,16 +308,17 @@ impl<'a> StringRef<'a> {
     #[must_use]
     pub fn bytes(self) -> Cow<'a, [u8]> {
         match self {
-            Self::Integer(number) => Cow::Owned(decimal(number, &mut [0; 20]).to_vec()),
+            Self::Integer(number) => Cow::Owned(itoa::Buffer::new().format(number).into()),
             Self::Bytes(bytes) | Self::Raw(bytes) => Cow::Borrowed(bytes),
         }
     }
 
     /// The same, where that of an integer is written into `digits`.
     #[must_use]
-    pub fn spelled(self, digits: &'a mut [u8; 20]) -> &'a [u8] {
+    #[inline]
+    pub fn spelled(self, digits: &'a mut itoa::Buffer) -> &'a [u8] {
         match self {
-            Self::Integer(number) => decimal(number, digits),
+            Self::Integer(number) => digits.format(number).as_bytes(),
             Self::Bytes(bytes) | Self::Raw(bytes) => bytes,
         }
     }

@@ -174,9 +174,7 @@ impl<'a> ReplyWriter<'a> {
 
     /// An integer as a bulk string, as `GET` answers for a counter.
     pub fn bulk_integer(&mut self, number: i64) {
-        let mut digits = [0u8; 20];
-        let text = decimal(number, &mut digits);
-        self.bulk(text);
+        self.bulk(itoa::Buffer::new().format(number).as_bytes());
     }
 
     /// Nothing, where a bulk string or a value is expected: `$-1` or `_`.
@@ -285,32 +283,7 @@ pub fn encode_header(kind: u8, number: usize, out: &mut BytesMut) {
 }
 
 fn put_any_header(kind: u8, number: i64, out: &mut BytesMut) {
-    let mut line = [0; HEADER_BYTES_MAX];
-    let (digits, end) = line[1..].split_first_chunk_mut::<20>().expect("a line is longer");
-    end.copy_from_slice(b"\r\n");
-    let start = digits.len() - decimal(number, digits).len();
-    line[start] = kind;
-    out.put_slice(&line[start..]);
-}
-
-/// The decimal text of `number`, written into the end of `digits`.
-pub fn decimal(number: i64, digits: &mut [u8; 20]) -> &[u8] {
-    let mut rest = number.unsigned_abs();
-    let mut start = digits.len();
-    // Two at a time: each division waits for the one before it.
-    loop {
-        let pair = (rest % 100) as u8;
-        digits[start - 2..start].copy_from_slice(&[b'0' + pair / 10, b'0' + pair % 10]);
-        rest /= 100;
-        if rest == 0 {
-            start -= 1 + usize::from(pair >= 10);
-            break;
-        }
-        start -= 2;
-    }
-    if number < 0 {
-        start -= 1;
-        digits[start] = b'-';
-    }
-    &digits[start..]
+    out.extend_from_slice(&[kind]);
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    out.extend_from_slice(b"\r\n");
 }

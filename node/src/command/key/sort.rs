@@ -13,15 +13,15 @@ use korum_protocol::resp::number::float;
 
 use crate::command::args::{integer, is};
 use crate::command::string::REPLY_TOO_LARGE;
-use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE};
-use crate::store::{Classes, Collection, EntryRef, List, ListChange, Value, ValueRef};
-
-type Bytes = Box<[u8]>;
+use crate::command::{Call, SYNTAX_ERROR, Stop, WRONG_TYPE, reply_string};
+use crate::store::{Classes, Collection, EntryRef, List, ListChange, StringRef, Value, ValueRef};
 
 /// The pattern that means the item itself.
 const ITSELF: &[u8] = b"#";
-/// What an item takes beside its bytes while it is sorted: its place, its weight, and its number.
-const ORDER_BYTES: usize = 64;
+/// The most that an item takes while it is sorted: where it stands, its weight, and its number.
+const ORDER_BYTES: usize = size_of::<(StringRef<'_>, Option<Cow<'_, [u8]>>, usize)>();
+/// Beside twice as many as are asked for, so many items are gathered before the worse ones are dropped.
+const SPARE_ROWS: usize = 16;
 
 /// What is asked for.
 #[derive(Default)]
@@ -77,8 +77,8 @@ impl<'a> Options<'a> {
     }
 
     /// Each pattern of `GET` with each of these items, as they stand in the result.
-    fn wanted<'f>(&'f self, found: &'f [Bytes]) -> impl Iterator<Item = (&'f [u8], &'f [u8])> {
-        found.iter().flat_map(|item| self.get.iter().map(|pattern| (*pattern, &item[..])))
+    fn wanted<'f>(&'f self, found: &'f [StringRef<'_>]) -> impl Iterator<Item = (&'f [u8], StringRef<'f>)> {
+        found.iter().flat_map(|item| self.get.iter().map(|pattern| (*pattern, *item)))
     }
 
     /// Items stay in their order: there is nothing to sort by.
@@ -102,7 +102,7 @@ fn check_slot(pattern: &[u8], args: &Args<'_>, option: &str) -> Result<(), Stop>
 }
 
 /// The key and the field that a pattern means for an item.
-fn formed<'p>(pattern: &'p [u8], item: &[u8]) -> Option<(Vec<u8>, Option<&'p [u8]>)> {
+fn formed<'p>(pattern: &'p [u8], item: StringRef<'_>) -> Option<(Vec<u8>, Option<&'p [u8]>)> {
     let star = pattern.iter().position(|byte| *byte == b'*')?;
     let (before, behind) = (&pattern[..star], &pattern[star + 1..]);
     let arrow = behind.windows(2).position(|pair| pair == b"->").filter(|arrow| arrow + 2 < behind.len());
@@ -110,7 +110,7 @@ fn formed<'p>(pattern: &'p [u8], item: &[u8]) -> Option<(Vec<u8>, Option<&'p [u8
         Some(arrow) => (&behind[..arrow], Some(&behind[arrow + 2..])),
         None => (behind, None),
     };
-    Some(([before, item, behind].concat(), field))
+    Some(([before, item.spelled(&mut itoa::Buffer::new()), behind].concat(), field))
 }
 
 /// A string, or this field of a hash.
@@ -123,9 +123,9 @@ fn part<'v>(value: ValueRef<'v>, field: Option<&[u8]>) -> Option<Cow<'v, [u8]>> 
 }
 
 /// What a pattern gives for an item. That is a read of its key, which ends if it has expired.
-fn looked_up<'c>(call: &'c mut Call<'_>, pattern: &[u8], item: &'c [u8]) -> Option<Cow<'c, [u8]>> {
+fn looked_up<'c>(call: &'c mut Call<'_>, pattern: &[u8], item: StringRef<'c>) -> Option<Cow<'c, [u8]>> {
     if pattern == ITSELF {
-        return Some(item.into());
+        return Some(item.bytes());
     }
     let (key, field) = formed(pattern, item)?;
     let key = call.stored(&key);
@@ -134,77 +134,112 @@ fn looked_up<'c>(call: &'c mut Call<'_>, pattern: &[u8], item: &'c [u8]) -> Opti
 }
 
 /// The same without changing anything, so that many can be had at once.
-fn seen<'c>(call: &'c Call<'_>, pattern: &[u8], item: &'c [u8]) -> Option<Cow<'c, [u8]>> {
+fn seen<'c>(call: &'c Call<'_>, pattern: &[u8], item: StringRef<'c>) -> Option<Cow<'c, [u8]>> {
     if pattern == ITSELF {
-        return Some(item.into());
+        return Some(item.bytes());
     }
     let (key, field) = formed(pattern, item)?;
     part(call.keyspace.peek(&call.stored(&key), call.now_ms)?.value(), field)
 }
 
-/// The items at these places of a collection that can be sorted.
-fn items(value: ValueRef<'_>, places: Range<usize>) -> Result<Vec<Bytes>, Stop> {
-    let (start, count) = (places.start, places.len());
-    Ok(match value {
-        ValueRef::List(list) => list.items_from(start).take(count).map(|item| item.bytes().into()).collect(),
-        ValueRef::Set(set) => {
-            set.iter().skip(start).take(count).map(|member| member.bytes().into()).collect()
+/// The items at these places of a list, a set or a sorted set.
+fn items(value: ValueRef<'_>, places: Range<usize>) -> Box<dyn Iterator<Item = StringRef<'_>> + '_> {
+    match value {
+        ValueRef::List(list) => {
+            Box::new(list.blocks_of(places).flat_map(|block| block.words().map(Into::into)))
         }
-        ValueRef::SortedSet(set) => {
-            set.upwards(start).take(count).map(|(member, _)| member.bytes().into()).collect()
-        }
-        _ => return Err(WRONG_TYPE.into()),
-    })
+        ValueRef::Set(set) => Box::new(set.iter().skip(places.start).take(places.len())),
+        ValueRef::SortedSet(set) => match set.walk_packed(places.clone(), false) {
+            Some(members) => Box::new(members.map(|(member, _)| member.into())),
+            None => {
+                Box::new(set.walk(places, false).filter_map(|(it, _)| it.borrowed().map(StringRef::Bytes)))
+            }
+        },
+        ValueRef::String(_) | ValueRef::Hash(_) | ValueRef::Stream(_) => unreachable!("those are refused"),
+    }
 }
 
 /// The items that are asked for, in their order.
-fn chosen(call: &mut Call<'_>, options: &mut Options<'_>) -> Result<Vec<Bytes>, Stop> {
-    let Some(value) = call.read(call.place(1)).map(EntryRef::value) else { return Ok(Vec::new()) };
-    let (len, has_order) = (value.items(), !matches!(value, ValueRef::Set(_)));
-    if options.keeps_order() && !has_order && options.target.is_some() {
-        // What is stored must not depend on how a set is kept.
-        (options.by, options.alpha) = (None, true);
-    }
+fn chosen<'v>(
+    call: &mut Call<'_>,
+    options: &Options<'_>,
+    value: ValueRef<'v>,
+) -> Result<Vec<StringRef<'v>>, Stop> {
+    let len = value.items();
     let places = limited(options.limit, len);
-    if !options.keeps_order() {
-        let mut all = items(value, 0..len)?;
-        let order = order(call, options, &all)?;
-        Ok(order[places].iter().map(|&index| std::mem::take(&mut all[index])).collect())
-    } else if options.descending && has_order {
-        Ok(items(value, len - places.end..len - places.start)?.into_iter().rev().collect())
-    } else {
-        items(value, places)
+    if options.keeps_order() {
+        let is_reversed = options.descending && !matches!(value, ValueRef::Set(_));
+        let places = if is_reversed { len - places.end..len - places.start } else { places };
+        let mut found: Vec<_> = items(value, places).collect();
+        if is_reversed {
+            found.reverse();
+        }
+        return Ok(found);
+    }
+    let (all, directed) =
+        (|| items(value, 0..len), |order: Ordering| if options.descending { order.reverse() } else { order });
+    match (options.by, options.alpha) {
+        (None, true) => ordered(all().map(Ok), len, places, |one, other| directed(by_text(*one, *other))),
+        (Some(pattern), true) => {
+            all().for_each(|item| drop(looked_up(call, pattern, item)));
+            // None is copied: one long value may be the weight of all items. Those of equal weight stay in their order.
+            let rows = all().enumerate().map(|(index, item)| Ok((seen(call, pattern, item), index, item)));
+            let rows = ordered(rows, len, places, |(weight, index, _), (other, other_index, _)| {
+                directed(weight.cmp(other)).then(index.cmp(other_index))
+            })?;
+            Ok(rows.into_iter().map(|(_, _, item)| item).collect())
+        }
+        (pattern, false) => {
+            let rows = all().map(|item| Ok((weight(call, pattern, item)?, item)));
+            let rows = ordered(rows, len, places, |(weight, item), (other, other_item)| {
+                let by_weight = weight.partial_cmp(other).unwrap_or(Ordering::Equal);
+                directed(by_weight.then_with(|| by_text(*item, *other_item)))
+            })?;
+            Ok(rows.into_iter().map(|(_, item)| item).collect())
+        }
     }
 }
 
-/// A weight as `strtod` reads it: nothing is zero, and blanks may stand before it.
-fn number(text: Option<Cow<'_, [u8]>>) -> Result<f64, Stop> {
-    let number =
-        text.filter(|text| !text.is_empty()).map_or(Some(0.0), |text| float(text.trim_ascii_start()));
+fn by_text(one: StringRef<'_>, other: StringRef<'_>) -> Ordering {
+    one.spelled(&mut itoa::Buffer::new()).cmp(other.spelled(&mut itoa::Buffer::new()))
+}
+
+/// The number by which an item is sorted, as `strtod` reads it: nothing is zero, and blanks may stand before it.
+fn weight(call: &mut Call<'_>, pattern: Option<&[u8]>, item: StringRef<'_>) -> Result<f64, Stop> {
+    if let (None, StringRef::Integer(number)) = (pattern, item) {
+        return Ok(number as f64);
+    }
+    let text = looked_up(call, pattern.unwrap_or(ITSELF), item).filter(|text| !text.is_empty());
+    let number = text.map_or(Some(0.0), |text| float(text.trim_ascii_start()));
     Ok(number.ok_or("ERR One or more scores can't be converted into double")?)
 }
 
-/// The indices of the items, in the order that is asked for.
-fn order(call: &mut Call<'_>, options: &Options<'_>, items: &[Bytes]) -> Result<Vec<usize>, Stop> {
-    let pattern = options.by.unwrap_or(ITSELF);
-    if options.alpha {
-        items.iter().for_each(|item| drop(looked_up(call, pattern, item)));
-        // None is copied: one long value may be the weight of all items.
-        let weights = items.iter().map(|item| seen(call, pattern, item));
-        return Ok(order_by(weights.collect(), options.descending, Ord::cmp));
+/// Those of `len` rows that stand at these places when all are in order. A first page takes little memory: of the rows
+/// behind it few are kept at a time.
+fn ordered<R>(
+    rows: impl Iterator<Item = Result<R, Stop>>,
+    len: usize,
+    places: Range<usize>,
+    compare: impl Fn(&R, &R) -> Ordering,
+) -> Result<Vec<R>, Stop> {
+    let keep_the_first = |rows: &mut Vec<R>| {
+        if rows.len() > places.end {
+            rows.select_nth_unstable_by(places.end, &compare);
+            rows.truncate(places.end);
+        }
+    };
+    let room = len.min(2 * places.end + SPARE_ROWS);
+    let mut kept = Vec::with_capacity(room);
+    for row in rows {
+        if kept.len() == room {
+            keep_the_first(&mut kept);
+        }
+        kept.push(row?);
     }
-    let weights = items.iter().map(|item| Ok((number(looked_up(call, pattern, item))?, item)));
-    Ok(order_by(weights.collect::<Result<_, Stop>>()?, options.descending, |one, other| {
-        one.partial_cmp(other).unwrap_or(Ordering::Equal)
-    }))
-}
-
-/// Those of equal weight stay in their order.
-fn order_by<W>(weights: Vec<W>, descending: bool, compare: impl Fn(&W, &W) -> Ordering) -> Vec<usize> {
-    let mut weighed: Vec<_> = weights.into_iter().enumerate().collect();
-    weighed
-        .sort_by(|(_, one), (_, other)| if descending { compare(other, one) } else { compare(one, other) });
-    weighed.into_iter().map(|(index, _)| index).collect()
+    keep_the_first(&mut kept);
+    kept.sort_unstable_by(&compare);
+    kept.drain(..places.start);
+    Ok(kept)
 }
 
 /// The part of `len` items that a limit leaves.
@@ -227,19 +262,29 @@ pub fn sort_ro(call: &mut Call<'_>) {
 
 fn run(call: &mut Call<'_>, may_store: bool) -> Result<(), Stop> {
     let mut options = Options::parse(&call.args, may_store)?;
-    let place = call.place(1);
-    let source = options.target.and_then(|_| call.keyspace.peek(place.key, call.now_ms)).map(EntryRef::value);
-    if let Some(source @ (ValueRef::List(_) | ValueRef::Set(_) | ValueRef::SortedSet(_))) = source {
-        call.room_for(source.state_bytes() + ORDER_BYTES * source.items())?;
+    // It is shared, not copied, unless it is small; the keyspace stays free for the keys that patterns form.
+    let source = match call.read(call.place(1)).map(EntryRef::value) {
+        Some(found @ (ValueRef::List(_) | ValueRef::Set(_) | ValueRef::SortedSet(_))) => found.to_value(),
+        Some(_) => return Err(WRONG_TYPE.into()),
+        None => Value::List(Box::default()),
+    };
+    let Some(target) = options.target else {
+        let found = chosen(call, &options, source.as_ref())?;
+        return reply(call, &options, &found);
+    };
+    if options.keeps_order() && matches!(source, Value::Set(_)) {
+        // What is stored must not depend on how a set is kept.
+        (options.by, options.alpha) = (None, true);
     }
-    let found = &chosen(call, &mut options)?;
-    match options.target {
-        Some(target) => store(call, target, &options, found),
-        None => reply(call, &options, found),
-    }
+    call.room_for(ORDER_BYTES * source.as_ref().items())?;
+    let found = chosen(call, &options, source.as_ref())?;
+    let list = listed(call, &options, &found)?;
+    // It may be replaced, and is to be freed elsewhere then.
+    drop(source);
+    store(call, target, list)
 }
 
-fn reply(call: &mut Call<'_>, options: &Options<'_>, found: &[Bytes]) -> Result<(), Stop> {
+fn reply(call: &mut Call<'_>, options: &Options<'_>, found: &[StringRef<'_>]) -> Result<(), Stop> {
     let start = call.reply.mark();
     call.reply.array(found.len() * options.get.len());
     let first = call.reply.mark();
@@ -249,7 +294,7 @@ fn reply(call: &mut Call<'_>, options: &Options<'_>, found: &[Bytes]) -> Result<
             return Err(REPLY_TOO_LARGE.into());
         }
         if pattern == ITSELF {
-            call.reply.bulk(item);
+            reply_string(&mut call.reply, item);
         } else if let Some(value) = looked_up(call, pattern, item).map(Cow::into_owned) {
             call.reply.bulk(&value);
         } else {
@@ -259,7 +304,8 @@ fn reply(call: &mut Call<'_>, options: &Options<'_>, found: &[Bytes]) -> Result<
     Ok(())
 }
 
-fn store(call: &mut Call<'_>, target: usize, options: &Options<'_>, found: &[Bytes]) -> Result<(), Stop> {
+/// The result as a list.
+fn listed(call: &mut Call<'_>, options: &Options<'_>, found: &[StringRef<'_>]) -> Result<List, Stop> {
     let length = |(pattern, item)| seen(call, pattern, item).map_or(0, |value| value.len());
     call.room_for_result(options.wanted(found).map(length))?;
     let mut list = List::default();
@@ -267,6 +313,10 @@ fn store(call: &mut Call<'_>, target: usize, options: &Options<'_>, found: &[Byt
         let value = looked_up(call, pattern, item).unwrap_or_default();
         list.apply(&ListChange::PushBack { item: (&value[..]).into() });
     }
+    Ok(list)
+}
+
+fn store(call: &mut Call<'_>, target: usize, list: List) -> Result<(), Stop> {
     let (place, len) = (call.place(target), list.view().len());
     if len == 0 {
         if call.delete(place) {
@@ -337,6 +387,30 @@ mod tests {
             ("SORT {k}s ALPHA", "*2|$1|a|$1|b|"),
             ("SORT {k}w1", "-WRONGTYPE Operation against a key holding the wrong kind of value|"),
         ]);
+    }
+
+    #[test]
+    fn a_page_is_that_part_of_the_whole_order() {
+        let mut bench = Bench::new();
+        // Equal items, equal numbers in two spellings, and few different weights.
+        let item = |number: usize| {
+            format!("{}{}", number * 37 % 101, if number.is_multiple_of(3) { ".0" } else { "" })
+        };
+        for number in 0..300 {
+            bench.words(&format!("RPUSH {{k}}l {}", item(number)));
+            bench.words(&format!("SET {{k}}w{} {}", item(number), number % 7));
+        }
+        for by in ["", " ALPHA", " BY {k}w*", " BY {k}w* ALPHA"] {
+            for order in ["ASC", "DESC"] {
+                let sort = format!("SORT {{k}}l{by} {order}");
+                bench.words(&format!("{sort} STORE {{k}}all"));
+                for (first, count) in [(0, 1), (0, 10), (50, 20), (140, 5), (295, 10)] {
+                    let page = bench.words(&format!("LRANGE {{k}}all {first} {}", first + count - 1));
+                    assert_eq!(bench.words(&format!("{sort} LIMIT {first} {count}")), page, "{sort} {first}");
+                }
+                assert_eq!(bench.words(&format!("{sort} LIMIT 0 0")), "*0|");
+            }
+        }
     }
 
     #[test]

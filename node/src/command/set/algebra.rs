@@ -195,5 +195,5 @@ impl<'s> Identity<'s> {
 fn difference<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
     let Some((Some(first), others)) = sets.split_first() else { return Vec::new() };
     let others = Subtrahends::new(others.iter().flatten().copied().map(Operand::Plain), first.len());
-    first.iter().filter(|member| others.lack(member.spelled(&mut [0; 20]))).collect()
+    first.iter().filter(|member| others.lack(member.spelled(&mut itoa::Buffer::new()))).collect()
 }

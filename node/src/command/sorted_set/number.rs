@@ -6,7 +6,6 @@
 use compact_str::{CompactString, ToCompactString, format_compact};
 use korum_protocol::resp::ReplyWriter;
 use korum_protocol::resp::number::float;
-use korum_protocol::resp::reply::decimal;
 
 use crate::command::Stop;
 use crate::command::string::float::NOT_A_FLOAT;
@@ -42,7 +41,7 @@ pub fn parse_loosely(text: &[u8]) -> Option<f64> {
 #[inline]
 pub fn reply(reply: &mut ReplyWriter<'_>, number: f64) {
     match whole(number).filter(|&whole| whole != 0) {
-        Some(whole) => reply.double(str::from_utf8(decimal(whole, &mut [0; 20])).unwrap_or_default()),
+        Some(whole) => reply.double(itoa::Buffer::new().format(whole)),
         None => reply.double(&text(number)),
     }
 }

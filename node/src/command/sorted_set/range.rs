@@ -8,7 +8,7 @@ use korum_protocol::resp::Args;
 use super::Layout;
 use super::bounds::{Bounds, By};
 use crate::command::args::{integer, is};
-use crate::command::{Call, SYNTAX_ERROR, Stop};
+use crate::command::{Call, SYNTAX_ERROR, Stop, reply_string};
 use crate::store::keyspace::Place;
 use crate::store::picks::{Pick, Picks};
 use crate::store::{Classes, Collection, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef};
@@ -151,8 +151,14 @@ fn answer(call: &mut Call<'_>, id: CommandId) {
         set.answer(ranks.len(), move |set, reply| {
             let layout = Layout::of(reply, with_scores);
             layout.open(reply, ranks.len());
-            let members = set.into_iter().flat_map(|set| set.walk(ranks.clone(), downwards));
-            members.for_each(|(member, score)| layout.member(reply, member, score));
+            let Some(set) = set else { return };
+            if let Some(members) = set.walk_packed(ranks.clone(), downwards) {
+                for (member, score) in members {
+                    layout.around(reply, score, |reply| reply_string(reply, member.into()));
+                }
+            } else {
+                set.walk(ranks, downwards).for_each(|(member, score)| layout.member(reply, member, score));
+            }
         });
         Ok(())
     });

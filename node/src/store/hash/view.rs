@@ -67,6 +67,15 @@ impl<'a> HashRef<'a> {
         }
     }
 
+    /// Field, value, field, value …, if it is packed or flat and hides none of them.
+    #[must_use]
+    pub fn packed(self) -> Option<PackedRef<'a>> {
+        match self.form {
+            FormRef::Packed(items) | FormRef::Flat(items) if self.hidden() == 0 => Some(items),
+            FormRef::Packed(_) | FormRef::Flat(_) | FormRef::Table(_) => None,
+        }
+    }
+
     /// An owned copy; what a table holds is shared until one of the two changes it.
     #[must_use]
     pub fn to_hash(self) -> Hash {

@@ -45,10 +45,7 @@ impl<'a> From<&'a [u8]> for Word<'a> {
 impl<'a> From<Word<'a>> for Item<'a> {
     #[inline]
     fn from(word: Word<'a>) -> Self {
-        match word {
-            Word::Text(text) => Self::Plain(text),
-            Word::Integer(number) => Self::Digits(number.into()),
-        }
+        StringRef::from(word).into()
     }
 }
 

@@ -132,7 +132,7 @@ impl<'a> SetRef<'a> {
     pub fn has(self, member: StringRef<'_>) -> bool {
         match (self.0, member) {
             (FormRef::Integers(integers), StringRef::Integer(number)) => integers.contains(number),
-            _ => self.contains(member.spelled(&mut [0; 20])),
+            _ => self.contains(member.spelled(&mut itoa::Buffer::new())),
         }
     }
 
@@ -151,7 +151,7 @@ impl<'a> SetRef<'a> {
     pub fn member_at(self, index: usize) -> Option<OwnedItem> {
         self.table_item(index)
             .map(OwnedItem::from)
-            .or_else(|| Some(Item::Plain(self.nth(index)?.spelled(&mut [0; 20])).into()))
+            .or_else(|| Some(Item::Plain(self.nth(index)?.spelled(&mut itoa::Buffer::new())).into()))
     }
 
     /// The member of a table with this index, held if it is long.

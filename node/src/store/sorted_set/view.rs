@@ -10,7 +10,7 @@ use either::Either::{Left, Right};
 use super::{Form, Pair, Scored, SortedSet, Table, score_of, spelled};
 use crate::store::collection::{Collection, Scan};
 use crate::store::item::Item;
-use crate::store::packed::PackedRef;
+use crate::store::packed::{PackedRef, Word};
 use crate::store::score::Score;
 use crate::store::value::ValueRef;
 
@@ -135,14 +135,7 @@ impl<'a> SortedSetRef<'a> {
         // Each is cut short by itself: so the form is asked for once, not for each member.
         let count = ranks.len();
         match self.0 {
-            FormRef::Packed(packed) if downwards => {
-                let mut items = packed.front(2 * ranks.end.min(self.len())).iter().rev();
-                let pairs = std::iter::from_fn(move || items.next().zip(items.next()));
-                Left(Left(pairs.take(count).map(|(score, member)| spelled((member, score)))))
-            }
-            FormRef::Packed(packed) => {
-                Left(Right(packed.tail(2 * ranks.start).pairs().take(count).map(spelled)))
-            }
+            FormRef::Packed(packed) => Left(packed_pairs(packed, ranks, downwards).map(spelled)),
             FormRef::Table(table) => {
                 let items = if downwards {
                     Left(table.ranks.downwards(ranks.end.saturating_sub(1)).take(count))
@@ -152,6 +145,15 @@ impl<'a> SortedSetRef<'a> {
                 Right(items.filter_map(|item| table.pair(item)))
             }
         }
+    }
+
+    /// The same of one that is packed, with its members as they stand there.
+    pub fn walk_packed(
+        self,
+        ranks: Range<usize>,
+        downwards: bool,
+    ) -> Option<impl Iterator<Item = (Word<'a>, Score)>> {
+        Some(packed_pairs(self.packed()?, ranks, downwards).map(|(member, score)| (member, score_of(score))))
     }
 
     /// The member with this index in the set's own order, which is not that of scores; a long one is held.
@@ -209,6 +211,28 @@ impl<'a> SortedSetRef<'a> {
             FormRef::Table(_) => "skiplist",
         }
     }
+}
+
+/// Members and scores of these ranks.
+fn packed_pairs(
+    packed: PackedRef<'_>,
+    ranks: Range<usize>,
+    downwards: bool,
+) -> impl Iterator<Item = (Word<'_>, Word<'_>)> {
+    let mut items =
+        if downwards { packed.front(packed.len().min(2 * ranks.end)) } else { packed.tail(2 * ranks.start) }
+            .iter();
+    ranks.map_while(
+        #[inline(always)]
+        move |_| {
+            if downwards {
+                let score = items.next_back()?;
+                Some((items.next_back()?, score))
+            } else {
+                Some((items.next()?, items.next()?))
+            }
+        },
+    )
 }
 
 impl Collection for SortedSet {
