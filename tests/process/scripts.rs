@@ -168,3 +168,24 @@ fn time_does_not_run_backwards_for_a_key_that_several_workers_serve() {
         }
     });
 }
+
+#[test]
+fn a_transaction_takes_a_long_script_along_once_however_often_it_calls_it() {
+    const CALLS: i64 = 2000;
+    let cluster = Cluster::start(3);
+    // All calls with their sources would be more than a transaction may have.
+    let source = format!("return redis.call('incr', KEYS[1]) -- {}", "x".repeat(20_000));
+    let digest = cluster.client(0).call_bytes(&[b"SCRIPT", b"LOAD", source.as_bytes()]).expect("LOAD").text();
+    let calls = request(&format!("EVALSHA {digest} 1 jobs")).repeat(CALLS as usize);
+    for index in 0..3 {
+        let mut client = cluster.client(index);
+        client.send(&[request("MULTI"), calls.clone()].concat()).expect("sent");
+        assert!((0..=CALLS).all(|_| client.reply().expect("a reply").error().is_none()));
+        // What was queued runs, also if all have forgotten it by then.
+        if index == 2 {
+            assert!(cluster.client(0).call("SCRIPT FLUSH").expect("FLUSH").is_ok());
+        }
+        let expected: Vec<_> = (1..=CALLS).map(|call| Reply::Integer(CALLS * index as i64 + call)).collect();
+        assert_eq!(client.call("EXEC").expect("EXEC").items(), expected);
+    }
+}

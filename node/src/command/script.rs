@@ -3,13 +3,16 @@
 //! For: reading the arguments and running the script; what nodes ask each other of scripts.
 //! Not here: the interpreter (`script`), where a script runs (`dispatch::scripts`).
 
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use korum_protocol::command::CommandId;
+use korum_protocol::command::{CommandId, resolve};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::args::{NOT_AN_INTEGER, integer};
+use super::unit::Unit;
 use super::{Call, SYNTAX_ERROR};
 use crate::script::digest::{digest_again, parse_hex};
 use crate::script::{Digest, Scripts, digest, vm};
@@ -69,8 +72,47 @@ fn run_internal(call: &mut Call<'_>, reads_only: bool) {
     vm::run(call, &script);
 }
 
+/// The sources that the commands of a transaction bring along, for its later calls of the same scripts, which only name them:
+/// a node may forget a script at any moment.
+pub(super) struct Brought<'a> {
+    unit: Unit<'a>,
+    /// Each with the first command that has it; found when one is missed.
+    sources: OnceCell<BTreeMap<Digest, (usize, &'a [u8])>>,
+}
+
+impl<'a> Brought<'a> {
+    pub(super) fn by(unit: Unit<'a>) -> Self {
+        Self { unit, sources: OnceCell::new() }
+    }
+
+    /// The source of a script, if a command before this one has it.
+    pub(super) fn before(&self, command: usize, named: &Digest) -> Option<&'a [u8]> {
+        let sources = self.sources.get_or_init(|| {
+            let mut sources = BTreeMap::new();
+            for (number, args) in self.unit.commands().enumerate() {
+                if resolve(&args).is_ok_and(|spec| matches!(spec.id, CommandId::Eval | CommandId::EvalRo))
+                    && let Some(source) = args.get(1)
+                {
+                    sources.entry(digest_again(source)).or_insert((number, source));
+                }
+            }
+            sources
+        });
+        sources.get(named).filter(|(first, _)| *first < command).map(|(_, source)| *source)
+    }
+}
+
 /// `EVAL`, `EVALSHA` and their forms that only read, in a transaction or without keys.
 pub fn nested(call: &mut Call<'_>, id: CommandId) {
+    nested_with(call, id, |_| None);
+}
+
+/// The same, where `brought` may have a script that the node does not know.
+pub(super) fn nested_with<'s>(
+    call: &mut Call<'_>,
+    id: CommandId,
+    brought: impl Fn(&Digest) -> Option<&'s [u8]>,
+) {
     let args = call.args;
     let is_known = matches!(id, CommandId::EvalSha | CommandId::EvalShaRo);
     let reads_only = matches!(id, CommandId::EvalRo | CommandId::EvalShaRo);
@@ -80,9 +122,12 @@ pub fn nested(call: &mut Call<'_>, id: CommandId) {
     };
     let found;
     let (digest, source) = if is_known {
-        found = parse_hex(&args[1]).and_then(|digest| Some((digest, call.scripts.get(&digest)?)));
-        let Some((digest, source)) = &found else { return call.reply.error(NO_SCRIPT) };
-        (*digest, &source[..])
+        let Some(digest) = parse_hex(&args[1]) else { return call.reply.error(NO_SCRIPT) };
+        found = call.scripts.get(&digest);
+        let Some(source) = found.as_deref().or_else(|| brought(&digest)) else {
+            return call.reply.error(NO_SCRIPT);
+        };
+        (digest, source)
     } else {
         (digest_again(&args[1]), &args[1])
     };

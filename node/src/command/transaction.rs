@@ -13,11 +13,13 @@ use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
 use super::allowance::asks_allowance;
+use super::script::{self, Brought};
 use super::string::REPLY_TOO_LARGE;
 use super::unit::Unit;
 use super::{Call, Names, SYNTAX_ERROR};
 use crate::dispatch::execute;
 use crate::replication::history::History;
+use crate::script::Digest;
 use crate::store::Keyspace;
 use crate::store::database::{split, stored};
 use crate::store::limit::{Leeway, OUT_OF_MEMORY};
@@ -61,7 +63,8 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
     call.reply.array(unit.count());
     let start = call.reply.mark();
     let (marks_access, mut database) = (call.looks.marks_access, call.names.database());
-    for args in unit.commands() {
+    let brought = Brought::by(unit);
+    for (number, args) in unit.commands().enumerate() {
         let before = call.reply.mark();
         let names = call.names.with(database);
         match resolve(&args) {
@@ -76,7 +79,7 @@ pub fn exec(call: &mut Call<'_>, history: &History) {
             Ok(spec) if is_too_much(call, spec) => call.reply.error(TOO_MUCH),
             Ok(_) if reads_only && call.allowance.longest() == 0 => call.reply.error(REPLY_TOO_LARGE),
             Ok(spec) => {
-                run(call, spec, args, &names, marks_access);
+                run(call, spec, args, &names, marks_access, |script| brought.before(number, script));
                 let has_failed = call.reply.is_error_since(before);
                 call.looks.ran(spec.id, has_failed);
                 // Beside writes only pops add up: what is not read might be deleted next.
@@ -106,14 +109,24 @@ pub(super) fn is_called_off(unit: Unit<'_>, keyspace: &Keyspace, history: &Histo
     unit.watched().any(|(key, since, swaps)| has_changed(keyspace, history, now_ms, key, since, swaps))
 }
 
-/// Runs a command that is a part of the call's.
-fn run(call: &mut Call<'_>, spec: &CommandSpec, args: Args<'_>, names: &Names, marks_access: bool) {
+/// Runs a command that is a part of the call's; `brought` has the scripts of those before it.
+fn run<'s>(
+    call: &mut Call<'_>,
+    spec: &CommandSpec,
+    args: Args<'_>,
+    names: &Names,
+    marks_access: bool,
+    brought: impl Fn(&Digest) -> Option<&'s [u8]>,
+) {
     let mut nested = call.nested(args, names);
     if spec.flags.contains(Flags::DENYOOM) && nested.room_to_go_on(0).is_err() {
         return nested.reply.error(OUT_OF_MEMORY);
     }
     nested.looks.prepare(spec, marks_access);
-    execute::run(spec.id, &mut nested);
+    match spec.id {
+        CommandId::EvalSha | CommandId::EvalShaRo => script::nested_with(&mut nested, spec.id, brought),
+        id => execute::run(id, &mut nested),
+    }
 }
 
 fn is_too_much(call: &Call<'_>, spec: &CommandSpec) -> bool {

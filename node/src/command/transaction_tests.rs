@@ -18,6 +18,7 @@ use crate::dispatch::execute;
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
 use crate::replication::history::History;
+use crate::script::digest::{digest, hex};
 use crate::store::{Keyspace, Source};
 
 /// A partition at its primary.
@@ -94,6 +95,14 @@ fn commands_run_in_order_and_an_error_stops_only_itself() {
     assert_eq!(reply, expected);
     assert_eq!(room.count, 4);
     assert_eq!(room.exec(&[], &[]), "*0|");
+}
+
+#[test]
+fn a_script_that_is_brought_along_is_known_to_later_commands_though_the_node_does_not_keep_it() {
+    let named = format!("EVALSHA {} 0", hex(&digest(b"return(7)")));
+    // It is refused before the node would keep it.
+    let reply = Room::new(8).exec(&[], &[&named, "EVAL return(7) 9", &named]);
+    assert!(reply.starts_with("*3|-NOSCRIPT") && reply.ends_with("number of args|:7|"), "{reply}");
 }
 
 #[test]

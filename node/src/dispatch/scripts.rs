@@ -160,17 +160,21 @@ fn new_source<'a>(id: CommandId, args: &Args<'a>) -> Result<Option<(Digest, &'a 
 }
 
 /// A command that names a script by its digest, as one that brings it along: what it is then, its name and the script.
+/// Of a script that is known, `is_wanted` is asked first.
 pub(super) fn with_source(
     node: &Node,
     id: CommandId,
     args: &Args<'_>,
+    is_wanted: impl FnOnce(&Digest) -> bool,
 ) -> Option<(&'static CommandSpec, &'static [u8], Bytes)> {
     let name: &[u8] = match id {
         CommandId::EvalSha => b"eval",
         CommandId::EvalShaRo => b"eval_ro",
         _ => return None,
     };
-    Some((lookup(name)?, name, node.scripts.get(&parse_hex(args.get(1)?)?)?))
+    let digest = parse_hex(args.get(1)?)?;
+    let source = node.scripts.get(&digest).filter(|_| is_wanted(&digest))?;
+    Some((lookup(name)?, name, source))
 }
 
 /// Is it about a script that this node does not know, so that the others have to be asked first?

@@ -19,6 +19,7 @@ use super::own;
 use super::route::{NOT_SERVED, Port, Route, moved, route};
 use super::scripts;
 use crate::node::Node;
+use crate::script::Digest;
 use crate::store::Source;
 use queue::Taken;
 
@@ -90,7 +91,7 @@ pub fn queue(
     asker.show_transaction();
 }
 
-/// A script that is named by its digest is queued as itself: the node that will run it may not know it.
+/// A script that is named by its digest is queued as itself, once for each slot: the node that will run it may not know it.
 fn push(
     node: &Node,
     spec: &'static CommandSpec,
@@ -100,7 +101,8 @@ fn push(
     asker: &mut Asker<'_>,
 ) -> Result<(), &'static str> {
     let transaction = &mut asker.session.transaction;
-    match scripts::with_source(node, spec.id, args) {
+    let is_wanted = |digest: &Digest| slot.is_none_or(|slot| transaction.is_first_call(slot, digest));
+    match scripts::with_source(node, spec.id, args, is_wanted) {
         None => transaction.push(spec, args, source, slot, is_split),
         Some((spec, name, script)) => {
             let rest = args.tail(2);

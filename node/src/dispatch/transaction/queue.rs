@@ -4,6 +4,7 @@
 //! Not here: replies and routing (`transaction`), execution (`command::transaction`).
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use korum_protocol::rope::Rope;
 use super::bulks::Bulks;
 use crate::command::LENGTHY_BYTES;
 use crate::command::unit::{UnitWriter, Watched, put_front, put_word};
+use crate::script::Digest;
 use crate::store::Source;
 
 /// Commands of one transaction: some ten milliseconds under its partition's lock.
@@ -64,6 +66,8 @@ struct Queue {
     has_failed: bool,
     /// A command may need more memory.
     may_add: bool,
+    /// Scripts whose sources are among the commands, each with the slot of that call.
+    brought: BTreeSet<(u16, Digest)>,
 }
 
 impl Queue {
@@ -191,6 +195,11 @@ impl Transaction {
         queue.may_add |= spec.flags.contains(Flags::DENYOOM) || is_script(spec);
         queue.commands.push(Queued { spec, arguments: args.len(), bulks, slot, is_split });
         Ok(())
+    }
+
+    /// Notes a call of a script on a slot, which brings the source along if it is the first.
+    pub fn is_first_call(&mut self, slot: u16, script: &Digest) -> bool {
+        self.queue.get_or_insert_default().brought.insert((slot, *script))
     }
 
     /// Watches a key of this slot, given as [`Watched::key`]; one that is watched already stays watched since then.
