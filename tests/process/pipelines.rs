@@ -4,6 +4,7 @@ use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
 use korum_tests::harness::resp::{Connection, Reply, encode};
 use korum_tests::harness::wait;
+use std::ops::Range;
 
 /// A connection to a node that is not the key's primary.
 fn away_from(cluster: &Cluster, key: &str) -> Connection {
@@ -156,6 +157,36 @@ fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
         let given = forms[at % forms.len()].1;
         assert!(time.integer().is_some_and(|left| (given - 100..=given).contains(&left)), "k{at}: {time:?}");
     }
+}
+
+#[test]
+fn keys_that_rows_remove_are_counted_once_and_stay_removed_behind_their_primary() {
+    let _alone = alone();
+    let mut cluster = Cluster::start(3);
+    let mut client = cluster.client(0);
+    let each = |form: &str, keys: Range<usize>| -> Vec<_> {
+        keys.map(|at| words(&form.replace('#', &at.to_string()))).collect()
+    };
+    let named = |keys: Range<usize>| keys.map(|at| format!(" k{at}")).collect::<String>();
+    for fill in [each("SET k# v", 0..200), each("RPUSH k# v", 200..400), each("SET k# v PX 1", 400..500)] {
+        assert!(client.pipeline(&fill).expect("replies").iter().all(|reply| reply.error().is_none()));
+    }
+    assert!(client.call("SET last v PX 1").expect("SET").is_ok());
+    wait::so("the last have expired", || client.call("GET last").expect("GET") == Reply::Null);
+
+    // Strings, lists, keys that have expired and keys that never were: one by one, and in one command that names some twice.
+    for (keys, removed) in [(0..50, 1), (0..50, 0), (200..250, 1), (400..450, 0)] {
+        let replies = client.pipeline(&each("DEL k#", keys)).expect("replies");
+        assert!(replies.iter().all(|reply| reply.integer() == Some(removed)));
+    }
+    let mut count = |line: String| client.call(&line).expect("a reply").integer();
+    assert_eq!(count(format!("UNLINK{} k150 k150 k150{}", named(151..300), named(450..550))), Some(100));
+    assert_eq!(count(format!("EXISTS{}", named(0..550))), Some(200));
+
+    cluster.kill(0);
+    let mut client = cluster.client(1);
+    let mut count = |keys| client.call(&format!("EXISTS{}", named(keys))).expect("EXISTS").integer();
+    assert_eq!([0..550, 50..150, 300..400].map(&mut count), [200, 100, 100].map(Some));
 }
 
 #[test]

@@ -118,6 +118,9 @@ fn rows_tell_caches_of_what_they_write_and_of_nothing_else() {
     for lines in [
         Vec::from_iter(written.iter().zip(&read).flat_map(in_turn)),
         vec![format!("MSET{pairs}")],
+        written.iter().map(|key| format!("DEL {key}")).collect(),
+        vec![format!("MSET{pairs}")],
+        vec![format!("UNLINK {}", written.join(" "))],
         ["SELECT 1".to_owned()].into_iter().chain(in_other_database).collect(),
     ] {
         keep_all(&mut cache, &written);

@@ -136,8 +136,8 @@ fn a_row_of_reads_and_writes_is_answered_as_each_alone() {
         let is_read = at % 5 < 2 || at < 20;
         let read: &[u8] = if at % 7 < 2 { b"mget" } else { b"get" };
         row.push(if is_read { request(&[read, key]) } else { request(&[b"SET", key, value]) });
-        if at % 31 == 0 {
-            row.push(request(&[b"DEL", key]));
+        if at % 31 < 2 {
+            row.extend([request(&[b"DEL", key]), request(&[b"unlink", keys[at % 5]])]);
         }
     }
     let mut connection = server.connect();
@@ -182,6 +182,7 @@ fn short_reads_and_short_writes_run_in_rows() {
         assert!(ran(b"SET", Some(length)) >= 16 && ran(b"GET", None) >= 16, "{length}");
     }
     assert_eq!((ran(b"SET", Some(7200)), ran(b"GET", None)), (0, 0), "long strings run alone");
+    assert!(ran(b"DEL", None) >= 16 && ran(b"UNLINK", None) >= 16, "what is there, and what is not");
 }
 
 #[test]

@@ -218,9 +218,15 @@ fn nobody_locks_everybody_out() {
 fn what_is_forbidden_is_refused_in_the_middle_of_a_row() {
     let (_server, mut operator, mut bob) = with_user("~own:* %R~public %W~inbox +@all -setex");
     let row = "SET own:a 1\nGET public\nSET inbox 1\nGET own:a\nGET own:a\n";
-    for line in
-        ["GET secret", "MGET inbox", "SET public 1", "SETEX own:a 9 1", "SET inbox 1 GET", "INCR public"]
-    {
+    for line in [
+        "GET secret",
+        "MGET inbox",
+        "SET public 1",
+        "SETEX own:a 9 1",
+        "SET inbox 1 GET",
+        "INCR public",
+        "DEL public",
+    ] {
         bob.send(&lines(&format!("{row}{line}\n{row}"))).expect("sent");
         let is_refused = |_: &usize| bob.reply().expect("a reply").text().starts_with("NOPERM");
         assert_eq!((0..11).filter(is_refused).collect::<Vec<_>>(), [5], "{line}");

@@ -1,4 +1,4 @@
-//! Rows of `GET`, `MGET` and `SET`, also with a time to live, of short strings: what caches are asked most.
+//! Rows of `GET`, `MGET` and `SET` of short strings, also with a time to live, and of `DEL`: what caches are asked most.
 //!
 //! For: running them with no step that only other commands need. The partitions of a row are held together
 //! (`store::row`), and a command runs at once if nothing but the string itself has to be looked at or changed. The first
@@ -29,6 +29,8 @@ use crate::env::witness;
 use crate::executor::worker_number;
 use crate::node::Node;
 use crate::replication::credit::Balance;
+use crate::replication::effect::Effects;
+use crate::replication::history::History;
 use crate::replication::primary::{Admission, Primary};
 use crate::store::allocator::fitting;
 use crate::store::database::{presumed, split};
@@ -69,7 +71,7 @@ fn find(
         return Err(id);
     }
     // It comes while the next keys are hashed.
-    store.fetch(id, request.value.is_some());
+    store.fetch(id, request.writes());
     Ok((id, store.presumed_position(database, request.key)))
 }
 
@@ -122,11 +124,13 @@ impl Batch {
         if requests.is_empty() || written.is_some_and(|bytes| node.room_for_row(bytes) != Room::Enough) {
             return 0;
         }
-        let mut row = node.store().hold(&here, written.is_some());
+        let writes = written.is_some() || requests.iter().any(|(_, request)| request.removes());
+        let mut row = node.store().hold(&here, writes);
         if self.is_given_up() {
             return 0;
         }
         let (mut count, mut left, full) = (0, 0, self.out.len() + ROW_BYTES);
+        let mut changed = [false; AT_ONCE];
         let is_of_another = |id| view.row(id).primary.is_some_and(|primary| primary != node.id());
         for ((range, request), found) in requests.iter().zip(&found) {
             let (id, position) = match *found {
@@ -150,27 +154,30 @@ impl Batch {
             if request.command == CommandId::MGet {
                 self.reply(caller.version).array(1);
             }
-            let is_done = match request.value {
-                None => self.get(node, partition, id, place, caller),
-                Some(value) => self.set(node, partition, id, place, value, request.ttl_ms),
+            let has_changed = match request.value {
+                None if request.removes() => self.delete(node, partition, id, place, caller),
+                None => self.get(node, partition, id, place, caller).then_some(false),
+                Some(value) => self.set(node, partition, id, place, value, request.ttl_ms).then_some(true),
             };
-            if !is_done {
+            let Some(has_changed) = has_changed else {
                 self.take_back();
                 break;
-            }
+            };
             if request.value.is_some() {
                 self.out.extend_from_slice(b"+OK\r\n");
+            } else if request.removes() {
+                self.reply(caller.version).integer(has_changed.into());
             }
+            changed[count + left] = has_changed;
             count += 1;
             self.called(request.command, None);
             if self.out.len() >= full {
                 break;
             }
         }
-        if written.is_some() {
-            let done = requests.iter().zip(&found).take(count + left);
-            let writes = done.filter(|((_, request), found)| request.value.is_some() && found.is_ok());
-            track::announce_row(node, writes.map(|((_, request), _)| request.key));
+        if writes {
+            let written = requests.iter().zip(changed).filter(|(_, has_changed)| *has_changed);
+            track::announce_row(node, written.map(|((_, request), _)| request.key));
         }
         drop(row);
         self.short += count;
@@ -216,13 +223,35 @@ impl Batch {
             Seen::Other => return false,
         }
         self.means.looks.found(is_found);
+        let position = self.settle_read(primary, &partition.history, caller);
+        self.note(node, place.key, id, position, false);
+        true
+    }
+
+    /// Reads that a key is not there, for the command opened last; false, with nothing done, if it may be.
+    #[inline]
+    pub(super) fn miss(
+        &mut self,
+        node: &Node,
+        partition: &Held<'_>,
+        id: PartitionId,
+        place: Place<'_>,
+        caller: Caller,
+    ) -> bool {
+        let primary = admitting_reads(&partition.role, &partition.keyspace, caller.database, place);
+        let Some(primary) = primary.filter(|_| partition.keyspace.lacks(place)) else { return false };
+        let position = self.settle_read(primary, &partition.history, caller);
+        self.note(node, place.key, id, position, false);
+        true
+    }
+
+    /// Has the answer wait for the copies of what was read; where the partition stands.
+    #[inline(always)]
+    fn settle_read(&mut self, primary: &Primary, history: &History, caller: Caller) -> Position {
         if caller.is_strong {
             primary.settlement(&mut self.waits);
         }
-        let sequence = witness::seen(|| partition.history.sequence());
-        let position = Position { era: primary.era, sequence };
-        self.note(node, place.key, id, position, false);
-        true
+        Position { era: primary.era, sequence: witness::seen(|| history.sequence()) }
     }
 
     /// A write of `value`, the same, but it writes no answer, and tells no cache ([`track::announce_row`]). Only where
@@ -237,26 +266,75 @@ impl Batch {
         value: &[u8],
         ttl_ms: Option<NonZeroU64>,
     ) -> bool {
+        let (value, now_ms) = (ValueRef::string(value), self.means.now_ms);
+        let deadline_ms = ttl_ms.map(|ttl_ms| now_ms + ttl_ms.get());
+        self.write(
+            node,
+            held,
+            id,
+            place,
+            #[inline(always)]
+            |keyspace, effects| {
+                if effects.notices.wants_any() && keyspace.is_due(place, now_ms) {
+                    return false;
+                }
+                keyspace.tick(seconds(now_ms));
+                keyspace.put(place, value, deadline_ms, effects.garbage_mut());
+                true
+            },
+            |effects| effects.set(place, value, deadline_ms),
+        )
+    }
+
+    /// The removal of a key, the same: whether it was there, or `None` with nothing done.
+    #[inline(never)]
+    pub(super) fn delete(
+        &mut self,
+        node: &Node,
+        held: &mut Held<'_>,
+        id: PartitionId,
+        place: Place<'_>,
+        caller: Caller,
+    ) -> Option<bool> {
+        if self.miss(node, held, id, place, caller) {
+            return Some(false);
+        }
+        let now_ms = self.means.now_ms;
+        let remove = |keyspace: &mut Keyspace, effects: &mut Effects| {
+            !effects.notices.wants(Classes::GENERIC)
+                && keyspace.remove_undue(place, now_ms, effects.garbage_mut())
+        };
+        self.write(node, held, id, place, remove, |effects| effects.delete(place)).then_some(true)
+    }
+
+    /// Has `change` write a key, if the partition takes that now and nobody waits there, and `record` tell the copies. False
+    /// if nothing was done, by either's word.
+    #[inline(always)]
+    fn write(
+        &mut self,
+        node: &Node,
+        held: &mut Held<'_>,
+        id: PartitionId,
+        place: Place<'_>,
+        change: impl FnOnce(&mut Keyspace, &mut Effects) -> bool,
+        record: impl FnOnce(&mut Effects),
+    ) -> bool {
         let partition = &mut **held;
         let Role::Primary(primary) = &mut partition.role else { return false };
+        let (keyspace, history) = (&mut partition.keyspace, &mut partition.history);
+        let before = keyspace.table_bytes() + history.memory_bytes();
         if !primary.waiting.is_empty()
             || self.last().caller.spared.is_some()
             || primary.admits(true) != Admission::Ready
             || !primary.has_credit(Balance::Good)
-            || !partition.keyspace.databases.is_presumed_rightly(self.last().caller.database, place.key)
-            || self.effects.notices.wants_any() && partition.keyspace.is_due(place, self.means.now_ms)
+            || !keyspace.databases.is_presumed_rightly(self.last().caller.database, place.key)
+            || !change(keyspace, &mut self.effects)
         {
             return false;
         }
-        let (keyspace, history) = (&mut partition.keyspace, &mut partition.history);
-        let value = ValueRef::string(value);
-        let deadline_ms = ttl_ms.map(|ttl_ms| self.means.now_ms + ttl_ms.get());
-        let before = keyspace.table_bytes() + history.memory_bytes();
-        keyspace.tick(seconds(self.means.now_ms));
-        keyspace.put(place, value, deadline_ms, self.effects.garbage_mut());
         if primary.is_followed() {
             self.effects.begin(true, false);
-            self.effects.set(place, value, deadline_ms);
+            record(&mut self.effects);
             primary.replicate(id, history, keyspace, &self.effects);
             if self.last().caller.is_strong {
                 primary.settlement(&mut self.waits);

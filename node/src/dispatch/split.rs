@@ -175,14 +175,14 @@ impl Whole<'_> {
     fn sum_up(&self, batch: &mut Batch, keys: &[Key]) {
         let (mut sum, tasks) = (0, batch.tasks.len());
         for keys in keys.chunks(AT_ONCE) {
-            let mut done = 0;
+            let mut are_done = [false; AT_ONCE];
             if self.spec.id == CommandId::MSet {
-                done = self.run_row(batch, keys);
-                batch.discard_garbage(self.node);
+                are_done[..self.run_row(batch, keys)].fill(true);
             } else if keys.len() > KEYS_AHEAD_MAX {
-                self.node.store().warm(&self.places_here(keys, Store::fetch_for_any), self.is_write());
+                sum += self.count_row(batch, keys, &mut are_done);
             }
-            for &key in &keys[done..] {
+            batch.discard_garbage(self.node);
+            for (&key, _) in keys.iter().zip(are_done).filter(|(_, is_done)| !is_done) {
                 if !self.run(batch, key) {
                     continue;
                 }
@@ -201,6 +201,38 @@ impl Whole<'_> {
             (_, true) => batch.last().combine = Combine::Sum(sum),
             (_, false) => batch.reply(self.caller.version).integer(sum),
         }
+    }
+
+    /// Removes keys as a row of `DEL`s would, or finds that they are not there, and marks those as done; how many were removed.
+    /// The others are brought nearer.
+    fn count_row(&self, batch: &mut Batch, keys: &[Key], are_done: &mut [bool]) -> i64 {
+        let (node, caller) = (self.node, self.caller);
+        let places = self.places_here(keys, Store::fetch_for_any);
+        let mut row = node.store().hold(&places, self.is_write());
+        if !batch.takes_short_rows(caller) || batch.is_given_up() {
+            return 0;
+        }
+        let mut removed = SmallVec::<[&[u8]; AT_ONCE]>::new();
+        let here = keys.iter().zip(are_done).filter(|(key, _)| self.is_here(**key));
+        for (at, (key, is_done)) in here.enumerate() {
+            let (Some(held), mut spare) = (row.partition(at), None) else { continue };
+            let name = &self.args[key.at];
+            let place = Place { key: presumed(caller.database, name, &mut spare), position: places[at].1 };
+            if self.is_write() {
+                let Some(was_there) = batch.delete(node, held, key.partition, place, caller) else {
+                    continue;
+                };
+                removed.extend(was_there.then_some(name));
+            } else if batch.miss(node, held, key.partition, place, caller) {
+                batch.means.looks.found(false);
+            } else {
+                continue;
+            }
+            *is_done = true;
+            batch.effort += if self.is_write() { WRITE } else { READ };
+        }
+        track::announce_row(node, removed.iter().copied());
+        removed.len() as i64
     }
 
     /// Runs the part of a key, whose reply is in the batch's scratch then; false if it is left as a task.

@@ -270,6 +270,13 @@ impl Keyspace {
         self.table.read_short(place.position, place.key, now_ms)
     }
 
+    /// Is nothing there, not even what has expired?
+    #[must_use]
+    #[inline]
+    pub fn lacks(&self, place: Place<'_>) -> bool {
+        self.table.find(place.position, place.key).is_none()
+    }
+
     /// Changes the living value of `place` in place.
     pub fn change<R>(&mut self, place: Place<'_>, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let slot = self.table.find(place.position, place.key)?;
@@ -355,6 +362,17 @@ impl Keyspace {
     /// Removes a key; whether it was there. A large value becomes garbage.
     pub fn remove(&mut self, place: Place<'_>, garbage: &mut Garbage) -> bool {
         let Some(slot) = self.table.find(place.position, place.key) else { return false };
+        self.remove_slot(place, slot, garbage);
+        true
+    }
+
+    /// The same, unless its time is over, or that of one of its fields.
+    #[inline]
+    pub fn remove_undue(&mut self, place: Place<'_>, now_ms: u64, garbage: &mut Garbage) -> bool {
+        let slot = self.table.find(place.position, place.key);
+        let Some(slot) = slot.filter(|&slot| self.table.get(slot).first_due() >= now_ms) else {
+            return false;
+        };
         self.remove_slot(place, slot, garbage);
         true
     }

@@ -87,7 +87,7 @@ impl Rules {
     /// Would [`Self::check`] allow this request?
     #[must_use]
     pub fn allow_short(&self, request: &Short<'_>) -> bool {
-        let access = Access { reads: request.value.is_none(), writes: request.value.is_some() };
+        let access = Access { reads: !request.writes(), writes: request.writes() };
         std::iter::once(&self.root).chain(&self.selectors).any(|selector| {
             selector.commands.allow(request.command, Some(request.key))
                 && selector.keys.allow(request.key, access)

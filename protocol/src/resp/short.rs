@@ -1,5 +1,5 @@
 //! Requests of the shapes that nearly all have: `GET key`, `SET key value [EX seconds|PX ms]`, `SETEX key seconds value`
-//! or `PSETEX`; and `MGET key`, as which nodes forward each key of an `MGET`.
+//! or `PSETEX`, `DEL key` or `UNLINK`; and `MGET key`, as which nodes forward each key of an `MGET`.
 //!
 //! For: knowing them at a glance. What is of another shape, or not whole, or wrong, is nothing to this room.
 //! Not here: all other requests (`request`), which also parses these, to the same arguments, and reads short strings
@@ -20,7 +20,7 @@ pub struct Short<'a> {
     pub command: CommandId,
     /// The key.
     pub key: &'a [u8],
-    /// What is to be written; `None` for a read.
+    /// What is to be written; `None` for a read or a removal.
     pub value: Option<&'a [u8]>,
     /// How long that is to live, ms.
     pub ttl_ms: Option<NonZeroU64>,
@@ -38,8 +38,24 @@ impl<'a> Short<'a> {
             CommandId::MGet => "mget",
             CommandId::SetEx => "setex",
             CommandId::PSetEx => "psetex",
+            CommandId::Del => "del",
+            CommandId::Unlink => "unlink",
             _ => "set",
         }
+    }
+
+    /// Does it remove its key?
+    #[must_use]
+    #[inline]
+    pub fn removes(&self) -> bool {
+        matches!(self.command, CommandId::Del | CommandId::Unlink)
+    }
+
+    /// May it change its key?
+    #[must_use]
+    #[inline]
+    pub fn writes(&self) -> bool {
+        self.value.is_some() || self.removes()
     }
 
     /// The request that `buffer` begins with, if it is a short one.
@@ -48,7 +64,11 @@ impl<'a> Short<'a> {
     pub fn read(buffer: &'a [u8]) -> Option<Self> {
         let (head, rest) = buffer.split_first_chunk::<8>()?;
         let (command, rest) = match head {
-            b"*2\r\n$3\r\n" => (CommandId::Get, word(b"get", rest)?),
+            b"*2\r\n$3\r\n" => match word(b"get", rest) {
+                Some(rest) => (CommandId::Get, rest),
+                None => (CommandId::Del, word(b"del", rest)?),
+            },
+            b"*2\r\n$6\r\n" => (CommandId::Unlink, word(b"unlink", rest)?),
             b"*3\r\n$3\r\n" | b"*5\r\n$3\r\n" => (CommandId::Set, word(b"set", rest)?),
             b"*2\r\n$4\r\n" => (CommandId::MGet, word(b"mget", rest)?),
             b"*4\r\n$5\r\n" => (CommandId::SetEx, word(b"setex", rest)?),
@@ -130,7 +150,7 @@ mod tests {
     /// Requests, whole or cut, some with a byte that is wrong.
     fn bytes() -> impl Strategy<Value = Vec<u8>> {
         let name = proptest::sample::select(vec![
-            "GET", "set", "SeT", "gEt", "SETex", "pSETEX", "SETNX", "DEL", "GETS", "mGET",
+            "GET", "set", "SeT", "gEt", "SETex", "pSETEX", "SETNX", "DEL", "GETS", "mGET", "unLink", "EXISTS",
         ]);
         let of = |words: &'static [&str]| proptest::sample::select(words).prop_map(Vec::from);
         let word = prop_oneof![
@@ -165,6 +185,8 @@ mod tests {
         let (command, value, ttl_ms) = match *args {
             [_, _] if is(0, "get") => (CommandId::Get, None, 0),
             [_, _] if is(0, "mget") => (CommandId::MGet, None, 0),
+            [_, _] if is(0, "del") => (CommandId::Del, None, 0),
+            [_, _] if is(0, "unlink") => (CommandId::Unlink, None, 0),
             [_, _, value] if is(0, "set") => (CommandId::Set, Some(value), 0),
             [_, _, time, value] if is(0, "setex") => (CommandId::SetEx, Some(value), 1000 * count(time)?),
             [_, _, time, value] if is(0, "psetex") => (CommandId::PSetEx, Some(value), count(time)?),

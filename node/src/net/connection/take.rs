@@ -61,7 +61,7 @@ impl Connection {
         }
         if !requests.is_empty() {
             keys.extend(short::places_here(&requests, database, &self.node, view));
-            return requests.iter().any(|(_, request)| request.value.is_some());
+            return requests.iter().any(|(_, request)| request.writes());
         }
         self.ahead.parse(&mut self.parser, &self.input);
         !self.ahead.is_row() && self.ahead.name_keys(&self.input, database, view, &self.node, keys)
