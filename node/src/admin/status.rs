@@ -77,7 +77,10 @@ pub fn count(view: &View, me: NodeId) -> Counts {
     let wanted = usize::from(view.map.replication).min(eligible);
     let mut counts = Counts::default();
     for row in view.table.rows.iter() {
-        let (is_moving, misses) = (is_moving(view, row), missing(row).next().is_some());
+        // Nearly all are where they belong.
+        let is_astray = row.holders != row.replica_set;
+        let (is_moving, misses) =
+            (is_astray && is_moving(view, row), is_astray && missing(row).next().is_some());
         counts.primary += usize::from(row.primary == Some(me));
         counts.holder += usize::from(row.holders.contains(&me));
         counts.moving += usize::from(is_moving);

@@ -1,7 +1,7 @@
 //! Commands that wait for the cluster, and so are run between batches.
 //!
 //! For: proposals of operators, changes of users and of settings that hold for all, `SHUTDOWN`, `SWAPDB`; what goes over
-//! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO`, which counts them everywhere, `PUBSUB` and
+//! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO` and `DBSIZE`, which count them everywhere, `PUBSUB` and
 //! `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT LIST`,
 //! `KILL` and `UNBLOCK`.
 //! Not here: parsing them (`command`).
@@ -76,6 +76,7 @@ fn is_for_the_cluster(id: CommandId) -> bool {
     matches!(
         id,
         CommandId::Info
+            | CommandId::DbSize
             | CommandId::Shutdown
             | CommandId::Wait
             | CommandId::SwapDb
@@ -146,6 +147,7 @@ async fn run_flat(
     let mut reply = ReplyWriter::new(out, caller.version);
     let outcome = match spec.id {
         CommandId::Info => return tell(node, args, caller, out).await,
+        CommandId::DbSize => return sizes::count_keys(node, caller, &mut reply).await,
         CommandId::Shutdown => {
             let ends = match server::shutdown(*args) {
                 Ok(wanted) => stop::run(node, wanted).await,

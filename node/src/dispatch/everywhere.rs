@@ -1,4 +1,4 @@
-//! Commands without a key that speak for every partition: `DBSIZE SCAN RANDOMKEY`, and the pieces of `FLUSHALL` and
+//! Commands without a key that speak for every partition: `SCAN RANDOMKEY`, and the pieces of `FLUSHALL` and
 //! `FLUSHDB`; and `KORUM EXPORT`, which names one.
 //!
 //! For: which partitions are asked what: on the client port all, on the cluster port those of which this node is primary.
@@ -67,7 +67,6 @@ pub fn run(
 ) -> bool {
     let mut fan = Fan { batch, node, view, caller };
     match spec.id {
-        CommandId::DbSize => fan.sum(),
         CommandId::RandomKey => fan.random_key(),
         CommandId::Scan => fan.scan(args),
         CommandId::KorumExport => fan.export(args),
@@ -172,21 +171,9 @@ pub(super) fn is_flush(args: &Args<'_>) -> bool {
 }
 
 impl Fan<'_> {
-    fn partitions(&self) -> Vec<PartitionId> {
-        partitions(self.node, self.view, self.caller)
-    }
-
-    fn ask_all(&mut self, words: &[&[u8]], combine: Combine) {
-        self.ask_each(self.partitions(), words, combine);
-    }
-
     /// Keys of the caller's database in a partition, by what this node holds.
     fn keys_per_partition(&self) -> f64 {
         self.node.store().keys_per_partition(Some(self.caller.database))
-    }
-
-    fn sum(&mut self) {
-        self.ask_all(&[b"PART", b"COUNT"], Combine::Sum(0));
     }
 
     fn random_key(&mut self) {
@@ -194,9 +181,9 @@ impl Fan<'_> {
         let first = match self.caller.port {
             Port::Client => self.batch.means.random.random_range(0..self.view.map.partitions) as PartitionId,
             // Of its own ones, or those behind a gap would be likelier.
-            Port::Cluster | Port::Forwarded => {
-                *self.partitions().choose(&mut self.batch.means.random).unwrap_or(&0)
-            }
+            Port::Cluster | Port::Forwarded => *partitions(self.node, self.view, self.caller)
+                .choose(&mut self.batch.means.random)
+                .unwrap_or(&0),
         };
         let [later, all] = [first, 0].map(|from| partitions_from(from, self.node, self.view, self.caller));
         let around = later.chain(all.take_while(|&id| id < first));

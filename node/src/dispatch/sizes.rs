@@ -1,8 +1,8 @@
-//! How large the databases are: `INFO keyspace`.
+//! How large the databases are: `INFO keyspace` and `DBSIZE`.
 //!
 //! For: sums over the cluster at the price of one request to each node, since some clients say `INFO` whenever they connect.
 //! Partitions are asked one by one only where their node does not answer by the same map, so each is counted once.
-//! Not here: `DBSIZE` (`everywhere`), the figures of one partition (`command::partition`), the text (`admin::info`).
+//! Not here: asking partitions (`everywhere`), the figures of one partition (`command::partition`), the text (`admin::info`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,16 +39,7 @@ type Sizes = BTreeMap<u8, Size>;
 /// Of the whole cluster on the client port, of partitions with their primary here on the cluster port. Empty if that cannot
 /// be known now.
 pub(super) async fn collect(node: &Arc<Node>, caller: Caller) -> Sizes {
-    let view = node.view();
-    let (mut sizes, mut left) = count_here(node, &view, caller);
-    if caller.port == Port::Client {
-        for (other, reply) in others::ask(node, &[b"INFO"], caller, SUMS_WAIT).await {
-            if let Some(sums) = sums_at(view.map.epoch, &reply) {
-                add(&mut sizes, &sums);
-                left.retain(|&id| view.row(id).primary != Some(other));
-            }
-        }
-    }
+    let (mut sizes, left) = count_by_nodes(node, caller).await;
     if !left.is_empty() {
         if !node.is_leased() {
             return Sizes::new();
@@ -65,6 +56,41 @@ pub(super) async fn collect(node: &Arc<Node>, caller: Caller) -> Sizes {
         sizes.retain(|&database, _| database == 0);
     }
     sizes
+}
+
+/// Answers `DBSIZE`: for the caller's database, and the partitions of its port; an error if one of them is not served.
+pub(super) async fn count_keys(node: &Arc<Node>, caller: Caller, reply: &mut ReplyWriter<'_>) {
+    let (mut sizes, mut left) = count_by_nodes(node, caller).await;
+    let view = node.view();
+    if !node.is_leased() {
+        // What it has counted may be another's by now.
+        (sizes, left) = (Sizes::new(), everywhere::partitions(node, &view, caller));
+    }
+    let counted = sizes.get(&caller.database).map_or(0, |size| i64::try_from(size.keys).unwrap_or(i64::MAX));
+    if left.is_empty() {
+        return reply.integer(counted);
+    }
+    let rest =
+        ask(node, caller, |batch| everywhere::ask(batch, node, &view, caller, &left)).await.into_bytes();
+    match assemble::integer(&rest) {
+        Some(more) => reply.integer(counted.saturating_add(more)),
+        None => reply.raw(&rest),
+    }
+}
+
+/// The sums of a caller's partitions as far as their nodes tell them at once, and which are left.
+async fn count_by_nodes(node: &Node, caller: Caller) -> (Sizes, Vec<PartitionId>) {
+    let view = node.view();
+    let (mut sizes, mut left) = count_here(node, &view, caller);
+    if caller.port == Port::Client {
+        for (other, reply) in others::ask(node, &[b"INFO"], caller, SUMS_WAIT).await {
+            if let Some(sums) = sums_at(view.map.epoch, &reply) {
+                add(&mut sizes, &sums);
+                left.retain(|&id| view.row(id).primary != Some(other));
+            }
+        }
+    }
+    (sizes, left)
 }
 
 /// Answers the `INFO` of another node: the epoch of this one's map, and the sums of all that it serves by that. Null if it
