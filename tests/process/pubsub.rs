@@ -71,6 +71,44 @@ fn messages_of_a_transaction_keep_their_order_and_their_places_in_the_reply() {
 }
 
 #[test]
+fn transactions_in_a_pipeline_publish_in_their_order_and_only_if_they_are_executed() {
+    const ROUNDS: usize = 200;
+    let cluster = Cluster::start_with(3, &["--cross-slot-transactions", "yes"]);
+    let (mut listener, mut client) = (listener(cluster.nodes[1].client, "SUBSCRIBE news"), cluster.client(0));
+    let publish = |number: usize| encode(&[b"PUBLISH", b"news", format!("0 {number}").as_bytes()]);
+    let (mut pipeline, mut expected) = (Vec::new(), Vec::new());
+    let mut add = |commands: &[Vec<u8>], reply: Reply| {
+        pipeline.extend([&request("MULTI")[..], &commands.concat(), &request("EXEC")].concat());
+        expected.push(Reply::Simple("OK".into()));
+        expected.extend(commands.iter().map(|_| Reply::Simple("QUEUED".into())).chain([reply]));
+    };
+    let numbers = |numbers: &[i64]| Reply::Array(numbers.iter().copied().map(Reply::Integer).collect());
+    // Its watched key will have changed.
+    add(&[request("INCR watched"), publish(999)], Reply::Null);
+    for round in 0..ROUNDS {
+        let (own, all) = (request(&format!("INCR k{round}")), request("INCR all"));
+        add(&[publish(2 * round), own.clone()], numbers(&[1, 1]));
+        add(
+            &[own, publish(2 * round + 1), all, request("PUBLISH unheard word")],
+            numbers(&[2, 1, round as i64 + 1, 0]),
+        );
+    }
+    ask(&mut client, "WATCH watched");
+    ask(&mut cluster.client(2), "SET watched 7");
+    let before = client.figure("total_commands_processed");
+    client.send(&pipeline).expect("sent");
+    for (at, reply) in expected.iter().enumerate() {
+        assert_eq!(&client.reply().expect("a reply"), reply, "reply {at}");
+    }
+    assert_eq!(
+        client.figure("total_commands_processed") - before,
+        expected.len() as u64 + 1,
+        "parts do not count"
+    );
+    assert_eq!(gather(&mut listener, 2 * ROUNDS)[0], Vec::from_iter(0..2 * ROUNDS));
+}
+
+#[test]
 fn messages_of_every_node_reach_every_node_in_order() {
     let _alone = alone();
     let cluster = Cluster::start(3);

@@ -421,6 +421,26 @@ fn watched_keys_of_several_slots_stop_what_they_should() {
 }
 
 #[test]
+fn pipelined_transactions_of_several_slots_are_whole_though_their_replies_are_written_in_parts() {
+    let cluster = Cluster::start_with(3, YES);
+    let (names, mut client) = (keys(&cluster, "long"), cluster.client(0));
+    let values: Vec<String> = names.iter().map(|name| name.repeat(300_000 / name.len())).collect();
+    for (name, value) in names.iter().zip(&values) {
+        assert!(call(&mut client, &format!("SET {name} {value}")).is_ok());
+    }
+    let gets = names.iter().map(|name| format!("GET {name}"));
+    let lines: Vec<String> =
+        ["MULTI".into()].into_iter().chain(gets).chain(["INCR n", "EXEC"].map(Into::into)).collect();
+    let requests: Vec<_> = lines.iter().map(|line| crate::pipelines::words(line)).collect();
+    let replies = client.pipeline(&vec![requests; 60].concat()).expect("replies");
+    for (round, replies) in (1..).zip(replies.chunks(lines.len())) {
+        let [found @ .., count] = replies[lines.len() - 1].items() else { panic!("round {round}") };
+        assert!(found.iter().map(Reply::text).eq(values.iter().cloned()), "round {round}");
+        assert_eq!(count.integer(), Some(round));
+    }
+}
+
+#[test]
 fn units_of_a_transaction_run_once_while_a_node_dies() {
     let _alone = alone();
     let mut cluster = Cluster::start_with(3, YES);

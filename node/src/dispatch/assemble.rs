@@ -62,7 +62,7 @@ impl Batch {
         (self.commands[command].request.clone(), self.commands[command].caller)
     }
 
-    /// Appends the replies that are ready to `to`; `repeated` gives the replies of `to_repeat`.
+    /// Appends the replies that are ready to `to`; `repeated` gives those that [`Self::repeat`] has.
     pub fn assemble(&self, to: &mut Rope, repeated: impl FnMut(usize) -> Option<Rope>) {
         self.assemble_telling(to, repeated, |_, _| {});
     }
@@ -79,8 +79,12 @@ impl Batch {
             let count = tasks.iter().take_while(|task| task.command == at).count();
             let (mine, rest) = tasks.split_at(count);
             tasks = rest;
+            if command.is_part {
+                continue;
+            }
             let from = to.mark();
-            match (command.failure == Some(Failure::Again)).then(|| repeated(at)).flatten() {
+            let is_late = command.failure == Some(Failure::Again) || command.combine == Combine::Composed;
+            match is_late.then(|| repeated(at)).flatten() {
                 Some(reply) => to.append(&reply),
                 None => self.reply_of(at, command, mine, to),
             }
@@ -134,6 +138,15 @@ impl Batch {
         answers
     }
 
+    /// The reply of one command, when nothing of it is open any more.
+    pub(super) fn reply_to(&self, command: usize) -> Rope {
+        let [first, end] =
+            [command, command + 1].map(|at| self.tasks.partition_point(|task| task.command < at));
+        let mut reply = Rope::new();
+        self.reply_of(command, &self.commands[command], &self.tasks[first..end], &mut reply);
+        reply
+    }
+
     fn reply_of(&self, at: usize, command: &CommandReply, tasks: &[Task], to: &mut Rope) {
         let mut writer = ReplyWriter::holding(to, command.caller.version);
         let has_run = |task: &Task| matches!(task.state, TaskState::Sent | TaskState::Done(_));
@@ -183,6 +196,7 @@ impl Batch {
                 Some(reply) => writer.raw(&reply),
                 None => writer.null(),
             },
+            Combine::Composed => writer.error(UNKNOWN),
             Combine::TooLarge => writer.error(REPLY_TOO_LARGE),
             Combine::AllOk => match replies.find(|(_, reply)| reply.copied().first() == Some(&b'-')) {
                 Some((_, error)) => writer.raw(error.copied()),

@@ -8,6 +8,7 @@
 //! A command's reply stands in `out` from its start to the next command's start. A task's reply is
 //! put in at the task's place, or combined with the others of its command.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,7 @@ use super::publish::{self, Published};
 use super::receipts::Receipts;
 use super::room::{RoomMade, Which, allowance};
 use super::slices::ARGUMENTS_MAX;
+use super::transaction::Composed;
 use super::turn::{Patron, Wanted};
 use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
@@ -66,6 +68,10 @@ pub struct Batch {
     pub(super) operations: Vec<Operation>,
     /// What was published and is not everywhere yet.
     pub(super) published: Vec<Published>,
+    /// Transactions that are several of its commands, until they have their replies.
+    pub(super) composed: Vec<Composed>,
+    /// Their replies, and those of commands that were run once more for them, until they are [asked for](Self::repeat).
+    pub(super) late_replies: Option<HashMap<usize, Rope>>,
     /// It has published to many, while those of an earlier message were not all woken.
     pub(super) behind_listeners: Option<herald::Place>,
     /// For what its scripts have published.
@@ -139,6 +145,8 @@ impl Batch {
             tasks: Vec::new(),
             operations: Vec::new(),
             published: Vec::new(),
+            composed: Vec::new(),
+            late_replies: None,
             behind_listeners: None,
             receipts: Receipts::None,
             waits: Waits::default(),
@@ -208,6 +216,8 @@ impl Batch {
         self.late.clear();
         self.operations.clear();
         self.published.clear();
+        self.composed.clear();
+        self.late_replies = None;
         self.behind_listeners = None;
         self.receipts = Receipts::None;
         self.waits.clear();
@@ -313,6 +323,7 @@ impl Batch {
             combine: Combine::InPlace,
             failure: None,
             is_muted: false,
+            is_part: false,
             counted: Counted::Nothing,
         });
     }

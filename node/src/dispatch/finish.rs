@@ -18,7 +18,7 @@ use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::forwarded::is_unit;
 use super::parts::{Counted, Failure, Into, TaskRequest, TaskState};
-use super::publish;
+use super::publish::{self, Published};
 use super::route::{Port, moved};
 use crate::env::Tick;
 use crate::executor::blocking;
@@ -55,29 +55,40 @@ impl Batch {
         most: usize,
     ) -> Tick {
         let mut published = std::mem::take(&mut self.published);
-        if published.is_empty() {
-            deadline = self.run_tasks(node, input, deadline, most).await;
-        } else {
+        if !published.is_empty() && published.iter().all(|it| it.is_delivered) {
             let counts;
-            if published.iter().all(|it| it.is_delivered) {
-                let run = self.run_tasks(node, input, deadline, most);
-                (counts, deadline) = tokio::join!(publish::spread(node, &published), run);
-            } else {
-                // What was published after a command that runs elsewhere.
-                deadline = self.run_tasks(node, input, deadline, most).await;
-                self.published =
-                    published.split_off(published.partition_point(|it| it.command < self.part.end));
-                self.receipts.wait(node, deadline).await;
-                counts = publish::spread(node, &published).await;
-            }
-            self.count_receivers(&published, &counts);
+            let run = self.run_tasks(node, input, deadline, most);
+            (counts, deadline) = tokio::join!(publish::spread(node, &published), run);
+            self.count_receivers(&std::mem::take(&mut published), &counts);
+        } else {
+            deadline = self.run_tasks(node, input, deadline, most).await;
         }
         herald::wait_at(self.behind_listeners.take()).await;
         self.hold_lease(node, deadline).await;
         self.tell(node);
-        // Last, so that a lease that ends meanwhile costs no answer.
+        // Behind that, so that a lease that ends meanwhile costs no answer.
         self.receipts.wait(node, deadline).await;
+        if !published.is_empty() || !self.composed.is_empty() {
+            Box::pin(self.publish_late(node, input, deadline, published)).await;
+        }
         deadline
+    }
+
+    /// Sends what was `published` behind commands that were not done then, and are now; then transactions have all their parts.
+    async fn publish_late(
+        &mut self,
+        node: &Arc<Node>,
+        input: &[u8],
+        deadline: Tick,
+        mut published: Vec<Published>,
+    ) {
+        self.published = published.split_off(published.partition_point(|it| it.command < self.part.end));
+        let mut late = self.repeat(node, input, deadline).await;
+        let answered = self.answer_units(&mut late, &mut published).await;
+        let counts = publish::spread(node, &published).await;
+        self.count_receivers(&published, &counts);
+        self.compose(answered, &mut late).await;
+        self.late_replies = Some(late);
     }
 
     /// Are there commands behind those whose replies can be put together?
@@ -131,8 +142,8 @@ impl Batch {
                 deadline = deadline.max(node.clock().now() + patience);
                 continue;
             }
-            if self.task_bytes >= most && pending > self.part.start {
-                self.part.end = pending;
+            if self.task_bytes >= most && self.first_part_of(pending) > self.part.start {
+                self.part.end = self.first_part_of(pending);
                 break;
             }
             if has_progressed || is_full {

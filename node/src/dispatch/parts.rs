@@ -23,6 +23,8 @@ pub(super) struct CommandReply {
     pub failure: Option<Failure>,
     /// Its reply is thrown away.
     pub is_muted: bool,
+    /// It is one of those of which the reply of a transaction is composed, and has none of its own.
+    pub is_part: bool,
     /// What it counts for.
     pub counted: Counted,
 }
@@ -74,6 +76,8 @@ pub(super) enum Combine {
     },
     /// The first task's reply that is not null.
     Any,
+    /// Of the replies of the parts before it, which is done when the batch is finished (`transaction::composed`).
+    Composed,
     /// An error: it would be longer than a reply may be.
     TooLarge,
 }

@@ -140,7 +140,14 @@ fn is_here(batch: &mut Batch, node: &Node, view: &View, args: &Args<'_>, caller:
 impl Batch {
     /// Publishes for the command opened last: here at once, if nothing before it is under way, and at other nodes when
     /// the batch is finished.
-    fn publish(&mut self, node: &Node, view: &View, is_shard: bool, args: &Args<'_>, caller: Caller) {
+    pub(super) fn publish(
+        &mut self,
+        node: &Node,
+        view: &View,
+        is_shard: bool,
+        args: &Args<'_>,
+        caller: Caller,
+    ) {
         let has_others = caller.port != Port::Forwarded && others(node, view).next().is_some();
         let is_unsettled = !self.waits.is_empty() || self.receipts.are_needed();
         let is_late = self.has_tasks() || caller.port != Port::Forwarded && is_unsettled;

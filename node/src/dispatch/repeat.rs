@@ -23,8 +23,11 @@ use crate::node::Node;
 
 impl Batch {
     /// Runs the commands of `to_repeat` once more, each in a batch of its own, wherever they belong now.
-    /// Their replies, by command.
+    /// Their replies, by command; and those that were composed of others.
     pub async fn repeat(&mut self, node: &Arc<Node>, input: &[u8], deadline: Tick) -> HashMap<usize, Rope> {
+        if let Some(replies) = self.late_replies.take() {
+            return replies;
+        }
         let commands: Vec<usize> = self.to_repeat().collect();
         if commands.is_empty() {
             return HashMap::new();

@@ -2,8 +2,8 @@
 //!
 //! For: asking a partition for its position; running the commands with keys first, as one unit, and then, only if it
 //! was executed, the others here, each in its place of the reply.
-//! Not here: transactions whose commands are all about keys (`transaction`); keys of several slots (`several`); `WATCH`
-//! at the primary of its keys (`at_once`).
+//! Not here: transactions whose commands are all about keys (`transaction`); short ones that only publish beside that
+//! (`composed`); keys of several slots (`several`); `WATCH` at the primary of its keys (`at_once`).
 //!
 //! Commands without keys are not a part of the atomic step: they see what the unit did, and what came after it.
 
@@ -26,11 +26,12 @@ use super::super::keyless::{self, Asker};
 use super::super::route::{NOT_SERVED, Route, moved, route};
 use super::super::{alone, databases, functions, own, rights, track, wait};
 use super::queue::{Queued, Taken};
-use super::{CROSS_SLOT, Transaction, begin, several};
+use super::{CROSS_SLOT, begin, several};
 use crate::command::LENGTHY_BYTES;
 use crate::command::unit::put_watch;
 use crate::env::random::random;
 use crate::executor::{Effort, aside_if};
+use crate::net::session::Session;
 use crate::node::Node;
 use crate::store::Source;
 use crate::store::database::stored;
@@ -42,10 +43,13 @@ const CLOSED: &[u8] = b"-ERR not run: this connection is being closed\r\n";
 
 /// Must the command be run between batches, given what was queued?
 #[must_use]
-pub fn runs_alone(spec: &CommandSpec, transaction: &Transaction) -> bool {
+pub fn runs_alone(spec: &CommandSpec, session: &Session) -> bool {
+    let transaction = &session.transaction;
     match spec.id {
         CommandId::Watch => !transaction.is_open(),
-        CommandId::Exec => transaction.is_mixed() || transaction.is_crossing(),
+        // The rights to publish are asked again, between batches.
+        CommandId::Exec if transaction.is_mixed() && session.is_restricted => true,
+        CommandId::Exec => !transaction.is_one_unit() && !transaction.suits_a_batch(),
         _ => false,
     }
 }
@@ -247,7 +251,7 @@ pub(super) struct Keyless {
 }
 
 impl Keyless {
-    fn push(&mut self, reply: Rope) {
+    pub(super) fn push(&mut self, reply: Rope) {
         self.bytes += reply.len();
         self.replies.push(reply);
     }

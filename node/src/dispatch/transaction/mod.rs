@@ -4,7 +4,7 @@
 //! one request (`KORUM EXEC`), which is executed there under one lock and replicated as one message.
 //! Not here: what is queued (`queue`), the request (`command::unit`), its execution (`command::transaction`);
 //! `WATCH`, and transactions with commands that are not about keys, which wait (`apart`); keys of several slots
-//! (`several`).
+//! (`several`); short ones of both kinds, which stay in their batch (`composed`).
 
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions};
 use korum_protocol::limits::KEY_BYTES_MAX;
@@ -25,9 +25,11 @@ use queue::Taken;
 
 pub mod apart;
 mod bulks;
+mod composed;
 mod queue;
 mod several;
 
+pub(super) use composed::Composed;
 pub use queue::Transaction;
 
 const NESTED: &str = "ERR MULTI calls can not be nested";
@@ -173,6 +175,7 @@ pub fn run(
             Some(_) => batch.reply(caller.version).ok(),
             None => batch.reply(caller.version).error(DISCARD_ALONE),
         },
+        CommandId::Exec if !transaction.is_one_unit() => composed::run(batch, node, view, caller, asker),
         CommandId::Exec => exec(batch, node, view, caller, asker),
         _ => return false,
     }

@@ -37,6 +37,9 @@ const PLANNED_BYTES: usize = 500;
 /// So many bytes of commands that read are parsed again for a client that keeps its reads: some thousand keys.
 const READ_BYTES_MAX: usize = 128 << 10;
 
+/// A transaction of so many bytes has under a thousand keys: a batch runs as many units at once.
+const BATCHED_BYTES_MAX: usize = 16 << 10;
+
 const TOO_LARGE: &str = "ERR the transaction is too large; split it into smaller ones";
 const TOO_MANY_WATCHED: &str = "ERR too many watched keys; see UNWATCH";
 
@@ -287,6 +290,23 @@ impl Transaction {
     pub fn is_crossing(&self) -> bool {
         let queue = self.queue.as_ref();
         queue.is_some_and(|queue| only_slot(&queue.commands, &self.watched).is_err())
+    }
+
+    /// All of it is one request to a partition, if anything.
+    #[must_use]
+    pub fn is_one_unit(&self) -> bool {
+        !self.is_mixed() && !self.is_crossing()
+    }
+
+    /// It is short, has commands with keys, and beside them only publishes; and no unit of it has to wait for the answer of
+    /// another, as with watched keys among several slots.
+    #[must_use]
+    pub fn suits_a_batch(&self) -> bool {
+        let Some(Queue { commands, bytes, .. }) = &self.queue else { return false };
+        *bytes <= BATCHED_BYTES_MAX
+            && commands.iter().any(|it| it.slot.is_some())
+            && commands.iter().all(|it| it.slot.is_some() || it.spec.id == CommandId::Publish)
+            && (self.watched.is_empty() || !self.is_crossing())
     }
 
     /// Ends the transaction and hands out what was queued; `None` without `MULTI`.

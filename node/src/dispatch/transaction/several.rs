@@ -2,7 +2,8 @@
 //!
 //! For: making one unit of the commands of each slot, running them all, and putting their replies in the places of the
 //! commands.
-//! Not here: what a unit is (`command::unit`), how its commands run (`command::transaction`).
+//! Not here: what a unit is (`command::unit`), how its commands run (`command::transaction`), running short ones in their
+//! batch (`composed`).
 //!
 //! Each unit is atomic and runs once, as a transaction of one slot does. The whole is not atomic: others may see one
 //! unit and not yet another, and one may be executed and another not; then its commands answer with the error.
@@ -28,7 +29,7 @@ use super::super::caller::Caller;
 use super::super::keyless::Asker;
 use super::super::own::submit_rope;
 use super::super::route::Port;
-use super::apart::{array, in_one_piece, reply_of, run_keyless, split_reply};
+use super::apart::{Keyless, array, in_one_piece, reply_of, run_keyless, split_reply};
 use super::queue::{Crossing, Queued, Taken};
 use super::{CROSS_SLOT, take};
 use crate::command::LENGTHY_BYTES;
@@ -53,15 +54,15 @@ pub(super) fn is_wanted(node: &Node, caller: Caller) -> bool {
 }
 
 /// What a transaction becomes.
-struct Plan {
-    units: Vec<Unit>,
+pub(super) struct Plan {
+    pub units: Vec<Unit>,
     /// Where the replies to the commands come from, in their order.
-    places: Vec<Place>,
+    pub places: Vec<Place>,
 }
 
 /// The commands of one slot.
 #[derive(Default)]
-struct Unit {
+pub(super) struct Unit {
     slot: u16,
     writer: UnitWriter,
     watched: Vec<Watched>,
@@ -78,7 +79,7 @@ type Chosen<'t> = Option<(usize, &'t Queued)>;
 
 /// Where the reply to a command comes from.
 #[derive(PartialEq, Eq, Debug)]
-enum Place {
+pub(super) enum Place {
     /// This node, afterwards: it is not about keys.
     Apart,
     /// The next reply of this unit.
@@ -88,7 +89,7 @@ enum Place {
 }
 
 impl Plan {
-    fn of(taken: &Taken, databases: &Databases) -> Result<Self, Crossing> {
+    pub(super) fn of(taken: &Taken, databases: &Databases) -> Result<Self, Crossing> {
         let mut plan = Self { units: Vec::new(), places: Vec::new() };
         let mut places = HashMap::new();
         for (watched, slot) in taken.watched() {
@@ -184,7 +185,7 @@ impl Unit {
         }
     }
 
-    fn request(self) -> (u16, Rope) {
+    pub(super) fn request(self) -> (u16, Rope) {
         (self.slot, self.writer.finish(self.slot, &self.watched, !self.writes))
     }
 
@@ -254,14 +255,27 @@ pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>,
         Err(reply) => return out.push(reply),
     };
     let own = run_keyless(node, &taken, None, asker).await;
-    let is_long =
-        taken.is_long() || replies.iter().map(Bytes::len).sum::<usize>() + own.bytes >= LENGTHY_BYTES;
-    ReplyWriter::holding(out, caller.version).array(places.len());
-    let whole = aside_if(is_long, move || {
-        let answers = replies.into_iter().zip(&silent).map(|(reply, silent)| Answer::of(reply, silent));
+    out.absorb(reply(taken, places, replies.into_iter().zip(silent).collect(), own, caller).await);
+}
+
+/// The reply to the whole, of what its commands without keys have answered (`own`), and its units, each with which of its
+/// replies are [silent](Unit::silent).
+pub(super) async fn reply(
+    taken: Arc<Taken>,
+    places: Vec<Place>,
+    replies: Vec<(Bytes, Vec<usize>)>,
+    own: Keyless,
+    caller: Caller,
+) -> Rope {
+    let bytes = replies.iter().map(|(reply, _)| reply.len()).sum::<usize>() + own.bytes;
+    let mut whole = Rope::new();
+    ReplyWriter::holding(&mut whole, caller.version).array(places.len());
+    let elements = aside_if(taken.is_long() || bytes >= LENGTHY_BYTES, move || {
+        let answers = replies.into_iter().map(|(reply, silent)| Answer::of(reply, &silent));
         assembled(&taken, &places, answers.collect(), own.replies, caller)
     });
-    out.absorb(whole.await);
+    whole.absorb(elements.await);
+    whole
 }
 
 /// The elements of the reply to the whole, of what its units and its commands without keys (`own`) have answered.

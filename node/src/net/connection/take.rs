@@ -179,7 +179,7 @@ impl Connection {
             }
             self.count_calls(now.since(began));
             let stats = self.node.stats.of(worker_number());
-            stats.add_own(Counter::Commands, self.batch.len() as u64);
+            stats.add_own(Counter::Commands, self.batch.requests() as u64);
             stats.add_own(Counter::InRows, self.batch.short_len() as u64);
         }
         // What was not taken is parsed again.
@@ -303,7 +303,7 @@ impl Connection {
             Ok(spec)
                 if alone::runs_alone(spec, args)
                     || blocking::runs_alone(spec, args, caller)
-                    || apart::runs_alone(spec, &self.session.transaction) =>
+                    || apart::runs_alone(spec, &self.session) =>
             {
                 Fate::Left(After::Alone(spec, length))
             }
