@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::{Reply, request};
+use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::wait;
 
 const MOVE: &str = "local n = tonumber(ARGV[1]) redis.call('decrby', KEYS[1], n) redis.call('incrby', KEYS[2], n) \
@@ -188,4 +188,23 @@ fn a_transaction_takes_a_long_script_along_once_however_often_it_calls_it() {
         let expected: Vec<_> = (1..=CALLS).map(|call| Reply::Integer(CALLS * index as i64 + call)).collect();
         assert_eq!(client.call("EXEC").expect("EXEC").items(), expected);
     }
+}
+
+#[test]
+fn a_script_without_keys_runs_once_where_the_first_key_is_that_it_touches() {
+    const SCRIPT: &[u8] = b"redis.call('publish', 'news', ARGV[2]) pcall(redis.call, 'incr', ARGV[1]) \
+                            return redis.call('incr', ARGV[1] .. ':too')";
+    let cluster = Cluster::start(3);
+    let mut listener = cluster.client(0);
+    listener.call("SUBSCRIBE news").expect("SUBSCRIBE");
+    let run = |mut client: Connection, round: usize| {
+        client.call_bytes(&[b"EVAL", SCRIPT, b"0", b"{q}n", round.to_string().as_bytes()]).expect("EVAL")
+    };
+    for index in 0..3 {
+        assert_eq!(run(cluster.client(index), index), Reply::Integer(index as i64 + 1));
+        assert_eq!(listener.reply().expect("a message").items()[2].text(), index.to_string());
+    }
+    assert_eq!(cluster.client(0).call("GET {q}n").expect("GET").text(), "3");
+    let reply = run(cluster.cluster_port((cluster.primary_of("{q}n") + 1) % 3), 3);
+    assert!(reply.error().is_some_and(|text| text.starts_with("MOVED")), "{reply:?}");
 }

@@ -79,8 +79,13 @@ fn arguments_and_scripts_that_are_wrong_are_refused_as_redis_does() {
     if server.pid().is_some() {
         let reply = eval(&mut client, "return redis.call('get', 'a')", &["b"], &[]);
         assert!(error(&reply).contains("do not hash to the same slot"), "{reply:?}");
-        let reply = eval(&mut client, "return redis.call('get', 'a')", &[], &[]);
-        assert!(error(&reply).contains("was given none"), "{reply:?}");
+        let reply = eval(&mut client, "redis.call('get', 'a') redis.call('get', 'b')", &[], &[]);
+        assert!(error(&reply).contains("do not hash to the same slot"), "{reply:?}");
+        // It would be no part of the atomic step.
+        ask(&mut client, "MULTI");
+        eval(&mut client, "return redis.call('get', 'a')", &[], &[]);
+        let reply = ask(&mut client, "EXEC");
+        assert!(error(&reply.items()[0]).contains("was given none"), "{reply:?}");
         let reply = eval(&mut client, "return 1", &["a", "b"], &[]);
         assert_eq!(error(&reply), "CROSSSLOT Keys in request don't hash to the same slot");
     }

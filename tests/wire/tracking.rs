@@ -203,9 +203,11 @@ fn what_a_transaction_reads_is_kept_and_only_a_script_that_may_have_read_ends_al
     ask(&mut other, "SET b 1");
     ask(&mut other, "SET a 1");
     assert_eq!(client.reply().expect("a push"), outdated(&["a"]));
-    ask(&mut client, "CLIENT CACHING yes");
-    ask(&mut client, "EVAL return 1 b");
-    assert_eq!(client.reply().expect("a push"), all_outdated());
+    for script in ["EVAL return 1 b", "EVAL return(redis.call('get','b')) 0"] {
+        ask(&mut client, "CLIENT CACHING yes");
+        ask(&mut client, script);
+        assert_eq!(client.reply().expect("a push"), all_outdated());
+    }
 }
 
 #[test]

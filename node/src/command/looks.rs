@@ -26,6 +26,8 @@ pub struct Looks {
     pub tells_frequency: bool,
     /// Where keys were read for the first time in this second, if somebody wants to know.
     pub first_reads: Option<SmallVec<[HashPosition; 2]>>,
+    /// The slot of the first key that a script without keys was refused.
+    pub refused_slot: Option<u16>,
 }
 
 impl Default for Looks {
@@ -38,6 +40,7 @@ impl Default for Looks {
             marks_access: true,
             tells_frequency: false,
             first_reads: None,
+            refused_slot: None,
         }
     }
 }

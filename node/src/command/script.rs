@@ -107,7 +107,19 @@ pub fn nested(call: &mut Call<'_>, id: CommandId) {
     nested_with(call, id, |_| None);
 }
 
-/// The same, where `brought` may have a script that the node does not know.
+/// The same, of one without keys. If it reaches for a key all the same, it leaves neither answer nor message, and is to run
+/// anew on the slot that this gives.
+pub fn try_without_keys(call: &mut Call<'_>, id: CommandId) -> Option<u16> {
+    let start = call.reply.mark();
+    call.looks.refused_slot = None;
+    nested(call, id);
+    let slot = call.looks.refused_slot.take()?;
+    call.reply.take_back(start);
+    call.effects.notices.clear();
+    Some(slot)
+}
+
+/// As [`nested`], where `brought` may have a script that the node does not know.
 pub(super) fn nested_with<'s>(
     call: &mut Call<'_>,
     id: CommandId,

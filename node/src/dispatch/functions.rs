@@ -99,8 +99,8 @@ fn fcall(
     if keys.iter().any(|key| key.len() > KEY_BYTES_MAX) {
         return Err(KEY_TOO_LONG.into());
     }
-    let partition = scripts::partition_of(node, view, caller, &keys)?;
     let (name, slot) = (if reads_only { "FCALL-RO" } else { "FCALL" }, slot_of(&args[3]));
+    let partition = scripts::partition_of(node, view, caller, slot, &keys)?;
     own::run(batch, node, view, partition, caller, |source, out| {
         put_request(name, slot, &[], args.tail(1), source, out)
     });

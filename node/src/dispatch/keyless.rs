@@ -50,7 +50,7 @@ pub fn run(
     if spec.flags.contains(Flags::PUBSUB) {
         return publish::run(batch, node, view, spec, args, caller, asker);
     }
-    if scripts::run(batch, node, view, spec, args, caller)
+    if scripts::run(batch, node, view, spec, args, caller, asker)
         || functions::run(batch, node, view, spec, args, caller)
         || batch.run(node, view, spec, args, caller)
         || everywhere::run(batch, node, view, spec, args, caller)

@@ -5,7 +5,7 @@
 //! Not here: running a script (`script`), reading the request (`command::script`).
 //!
 //! A script with keys runs under their partition's lock at its primary, like any command. One without keys runs here,
-//! and may not touch any.
+//! and begins anew at the slot of the first key that it touches; but not in a transaction, of whose atomic step it is no part.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use super::caller::Caller;
 use super::keyless::{self, Asker};
 use super::own;
 use super::route::{NOT_SERVED, Route, moved, route};
-use super::{brief, others, transaction};
-use crate::command::script::{NO_SCRIPT, count_keys, nested};
+use super::{brief, others, track, transaction};
+use crate::command::script::{NO_SCRIPT, count_keys, nested, try_without_keys};
 use crate::command::subcommand;
 use crate::command::unit::put_request;
 use crate::env::random::random;
@@ -62,10 +62,11 @@ pub fn run(
     spec: &CommandSpec,
     args: &Args<'_>,
     caller: Caller,
+    asker: &Asker<'_>,
 ) -> bool {
     let reply = match spec.id {
         CommandId::Eval | CommandId::EvalRo | CommandId::EvalSha | CommandId::EvalShaRo => {
-            if let Err(text) = eval(batch, node, view, spec.id, args, caller) {
+            if let Err(text) = eval(batch, node, view, spec.id, args, caller, asker) {
                 batch.reply(caller.version).error(&text);
             }
             return true;
@@ -92,22 +93,27 @@ fn eval(
     id: CommandId,
     args: &Args<'_>,
     caller: Caller,
+    asker: &Asker<'_>,
 ) -> Result<(), String> {
-    let count = count_keys(args)?;
-    if count == 0 {
+    let keys = args.part(3, 3 + count_keys(args)?);
+    if keys.iter().any(|key| key.len() > KEY_BYTES_MAX) {
+        return Err(KEY_TOO_LONG.into());
+    }
+    let mut slot = keys.get(0).map(slot_of);
+    if slot.is_none() {
         // Known to the others from now on, as one that is run on a partition.
         if let Some((digest, source)) = new_source(id, args)? {
             node.scripts.keep(digest, source);
         }
-        batch.run_apart(node, args, caller, |call| nested(call, id));
-        return Ok(());
+        batch.run_apart(node, args, caller, |call| {
+            if asker.session.is_executing { nested(call, id) } else { slot = try_without_keys(call, id) }
+        });
     }
-    let keys = args.part(3, 3 + count);
-    if keys.iter().any(|key| key.len() > KEY_BYTES_MAX) {
-        return Err(KEY_TOO_LONG.into());
+    let Some(slot) = slot else { return Ok(()) };
+    let partition = partition_of(node, view, caller, slot, &keys)?;
+    if keys.is_empty() {
+        track::before_unnamed(node, caller, asker.session, asker.client);
     }
-    let slot = slot_of(&args[3]);
-    let partition = partition_of(node, view, caller, &keys)?;
     let known;
     let (digest, source) = match new_source(id, args)? {
         Some((digest, source)) => {
@@ -130,16 +136,18 @@ fn eval(
     Ok(())
 }
 
-/// The partition of the keys of a script or function, one at least.
+/// The partition of a script or function on a slot, which is that of its first key if it has `keys`.
 pub(super) fn partition_of(
     node: &Node,
     view: &View,
     caller: Caller,
+    slot: u16,
     keys: &Args<'_>,
 ) -> Result<PartitionId, String> {
-    match route(view, node.id(), caller.port, keys.iter().map(slot_of)) {
+    let slots = std::iter::once(slot).chain(keys.iter().skip(1).map(slot_of));
+    match route(view, node.id(), caller.port, slots) {
         Route::Here(partition) | Route::Forward(_, partition) => Ok(partition),
-        Route::Elsewhere => Ok(view.partition_of_slot(slot_of(&keys[0]))),
+        Route::Elsewhere => Ok(view.partition_of_slot(slot)),
         Route::CrossSlot => Err(CROSS_SLOT.into()),
         Route::Down(_) => Err(NOT_SERVED.into()),
         Route::Moved(slot, primary) => Err(moved(view, slot, primary, caller.with_tls)),

@@ -79,12 +79,20 @@ pub fn before(
                 .note(spec, &parser.whole(&request).expect("a request that was parsed before it was queued"));
         }
     } else if spec.group == Group::Scripting {
-        // With one key it may read any of that slot, without keys none.
+        // With one key it may read any of that slot. Without keys it reads none, or says so (`before_unnamed`).
         if key_positions(spec, args).is_ok_and(|mut keys| keys.next().is_some()) {
             reader.note_unknown();
         }
     } else if spec.flags.contains(Flags::READONLY) {
         reader.note(spec, args);
+    }
+}
+
+/// The same for a script that has named no key, and is about to run on a slot all the same.
+pub(super) fn before_unnamed(node: &Node, caller: Caller, session: &Session, client: &Client) {
+    if let Some(options) = &session.tracking {
+        Reader { node, client, reads_copies: caller.reads_copies, hears_all: options.is_broadcast }
+            .note_unknown();
     }
 }
 

@@ -264,7 +264,10 @@ impl<'c, 'a> Commands<'c, 'a> {
         let Some(first) = keys.next() else {
             return self.run_keyless(spec, args, version, out).map_err(Into::into);
         };
-        let slot = self.terms.slot.ok_or(UNDECLARED)?;
+        let Some(slot) = self.terms.slot else {
+            self.call.looks.refused_slot.get_or_insert_with(|| slot_of(&args[first]));
+            return Err(UNDECLARED.into());
+        };
         let mut keys = std::iter::once(first).chain(keys).map(|at| &args[at]);
         if keys.clone().any(|key| key.len() > KEY_BYTES_MAX) {
             return Err(KEY_TOO_LONG.into());
