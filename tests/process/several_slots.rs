@@ -428,15 +428,20 @@ fn pipelined_transactions_of_several_slots_are_whole_though_their_replies_are_wr
     for (name, value) in names.iter().zip(&values) {
         assert!(call(&mut client, &format!("SET {name} {value}")).is_ok());
     }
+    let mut listener = cluster.client(1);
+    call(&mut listener, "SUBSCRIBE news");
     let gets = names.iter().map(|name| format!("GET {name}"));
-    let lines: Vec<String> =
-        ["MULTI".into()].into_iter().chain(gets).chain(["INCR n", "EXEC"].map(Into::into)).collect();
+    let lines: Vec<String> = ["MULTI".into()]
+        .into_iter()
+        .chain(gets)
+        .chain(["INCR n", "PUBLISH news word", "EXEC"].map(Into::into))
+        .collect();
     let requests: Vec<_> = lines.iter().map(|line| crate::pipelines::words(line)).collect();
     let replies = client.pipeline(&vec![requests; 60].concat()).expect("replies");
     for (round, replies) in (1..).zip(replies.chunks(lines.len())) {
-        let [found @ .., count] = replies[lines.len() - 1].items() else { panic!("round {round}") };
+        let [found @ .., count, heard] = replies[lines.len() - 1].items() else { panic!("round {round}") };
         assert!(found.iter().map(Reply::text).eq(values.iter().cloned()), "round {round}");
-        assert_eq!(count.integer(), Some(round));
+        assert_eq!((count.integer(), heard.integer()), (Some(round), Some(1)));
     }
 }
 
@@ -490,4 +495,20 @@ fn units_of_a_transaction_run_once_while_a_node_dies() {
         assert!((done..=done + unknown).contains(&found), "{name}: {found}, of {done} and {unknown} unknown");
         assert_eq!(call(&mut client, &format!("GET {{{name}}}x")).text(), found.to_string());
     }
+}
+
+#[test]
+fn units_that_take_long_together_go_on_behind_rests_in_their_order() {
+    let cluster = Cluster::start_with(1, YES);
+    let mut client = cluster.client(0);
+    let items: String = (0..3000).map(|item| format!(" {item}")).collect();
+    let lists: Vec<String> = (0..40).map(|number| format!("list{number}")).collect();
+    lists.iter().for_each(|list| drop(call(&mut client, &format!("RPUSH {list}{items}"))));
+    let sorted = lists.iter().map(|list| format!("SORT {list} DESC LIMIT 0 1"));
+    let pushed = lists.iter().rev().map(|list| format!("RPUSH {list} 9999"));
+    let lines = ["MULTI".into()].into_iter().chain(sorted).chain(["EXEC".into()]).chain(pushed);
+    let requests: Vec<_> = lines.map(|line| crate::pipelines::words(&line)).collect();
+    let replies = client.pipeline(&requests).expect("replies");
+    assert_eq!(replies[1 + lists.len()].items(), vec![Reply::Array(vec!["2999".into()]); lists.len()]);
+    assert!(call(&mut client, "INFO commandstats").text().contains("cmdstat_exec:calls=1,"));
 }

@@ -258,3 +258,33 @@ fn transfers_keep_the_sum_whoever_dies() {
 fn sum(items: &[Reply]) -> i64 {
     items.iter().map(|item| item.text().parse::<i64>().expect("a number")).sum()
 }
+
+#[test]
+fn long_values_of_pipelined_transactions_that_publish_are_copied_a_few_at_a_time() {
+    const VALUE_BYTES: usize = 4 << 20;
+    let cluster = Cluster::start(1);
+    let mut client = cluster.client(0);
+    assert!(client.call_bytes(&[b"SET", b"long", &vec![b'v'; VALUE_BYTES]]).expect("SET").is_ok());
+    // Behind these its batches have their full length.
+    client.pipeline(&vec![vec![b"PING".to_vec()]; 5000]).expect("replies");
+    client.send(&b"MULTI\r\nGET long\r\nPUBLISH news word\r\nEXEC\r\n".repeat(100)).expect("sent");
+    for _ in 0..100 {
+        let exec = (0..4).map(|_| client.reply().expect("a reply")).last().expect("four");
+        assert_eq!((exec.items()[0].text().len(), exec.items()[1].integer()), (VALUE_BYTES, Some(0)));
+    }
+    let peak = client.figure("used_memory_rss_peak");
+    assert!(peak < 50 * VALUE_BYTES as u64, "{peak} bytes were resident");
+}
+
+#[test]
+fn a_transaction_whose_outcome_is_unknown_publishes_nothing() {
+    let cluster = Cluster::start_networked(3, &["--request-timeout", "1s"]);
+    let (mut client, mut listener, key) = (cluster.client(0), cluster.client(0), cluster.key_of("n", 1));
+    listener.call("SUBSCRIBE news").expect("SUBSCRIBE");
+    cluster.network().hold_back(b"never-arrives");
+    let lines = [format!("SET {key} never-arrives"), "PUBLISH news unknown".to_owned()];
+    let reply = transaction(&mut client, &lines).expect("a reply");
+    assert!(reply.error().is_some_and(|text| text.starts_with("UNKNOWN")), "{reply:?}");
+    client.call("PUBLISH news next").expect("PUBLISH");
+    assert_eq!(listener.reply().expect("a message").items()[2].text(), "next");
+}

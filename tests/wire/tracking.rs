@@ -197,13 +197,14 @@ fn what_a_transaction_reads_is_kept_and_only_a_script_that_may_have_read_ends_al
     let (mut client, mut other) = tracking(&server, "on OPTIN");
     let kept = ["CLIENT CACHING yes", "MULTI", "PTTL a", "GET a", "EXEC"];
     let not_kept = ["MULTI", "GET b", "EXEC", "EVAL return 1 b", "CLIENT CACHING yes", "EVAL return 0"];
-    for words in kept.into_iter().chain(not_kept).chain(["CLIENT CACHING yes", "NOSUCH", "GET b"]) {
+    let unnamed = "EVAL return(redis.call('get','b')) 0";
+    for words in kept.into_iter().chain(not_kept).chain([unnamed, "CLIENT CACHING yes", "NOSUCH", "GET b"]) {
         assert!(!matches!(ask(&mut client, words), Reply::Push(_)), "before {words}");
     }
     ask(&mut other, "SET b 1");
     ask(&mut other, "SET a 1");
     assert_eq!(client.reply().expect("a push"), outdated(&["a"]));
-    for script in ["EVAL return 1 b", "EVAL return(redis.call('get','b')) 0"] {
+    for script in ["EVAL return 1 b", unnamed] {
         ask(&mut client, "CLIENT CACHING yes");
         ask(&mut client, script);
         assert_eq!(client.reply().expect("a push"), all_outdated());

@@ -1,6 +1,7 @@
 //! Scripts on the partition of their keys: `KORUM EVAL`, and `EVAL` as a part of a transaction.
 //!
-//! For: reading the arguments and running the script; what nodes ask each other of scripts.
+//! For: reading the arguments and running the script, also one without keys; finding a source that an earlier command of
+//! the transaction has brought along; what nodes ask each other of scripts.
 //! Not here: the interpreter (`script`), where a script runs (`dispatch::scripts`).
 
 use std::cell::OnceCell;

@@ -25,6 +25,8 @@ pub struct Options {
     pub no_loop: bool,
     /// `CLIENT CACHING` was the last command.
     pub is_marked: bool,
+    /// What the command that runs now reads is kept.
+    pub is_keeping: bool,
 }
 
 impl Options {

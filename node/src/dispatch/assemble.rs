@@ -3,6 +3,8 @@
 //! For: bytes for the socket, once nothing is open any more.
 //! Not here: waiting for them (`finish`).
 
+use std::ops::Range;
+
 use bytes::BytesMut;
 use korum_protocol::resp::{self, Reply, ReplyDecoder, ReplyWriter};
 use korum_protocol::rope::{Mark, Rope};
@@ -58,7 +60,7 @@ impl Batch {
 
     /// Where a command's request stands in the batch's input, and the protocol its reply is to speak.
     #[must_use]
-    pub(super) fn request(&self, command: usize) -> (std::ops::Range<usize>, super::caller::Caller) {
+    pub(super) fn request(&self, command: usize) -> (Range<usize>, super::caller::Caller) {
         (self.commands[command].request.clone(), self.commands[command].caller)
     }
 
@@ -79,7 +81,7 @@ impl Batch {
             let count = tasks.iter().take_while(|task| task.command == at).count();
             let (mine, rest) = tasks.split_at(count);
             tasks = rest;
-            if command.is_part {
+            if command.is_inner {
                 continue;
             }
             let from = to.mark();
@@ -140,11 +142,14 @@ impl Batch {
 
     /// The reply of one command, when nothing of it is open any more.
     pub(super) fn reply_to(&self, command: usize) -> Rope {
-        let [first, end] =
-            [command, command + 1].map(|at| self.tasks.partition_point(|task| task.command < at));
         let mut reply = Rope::new();
-        self.reply_of(command, &self.commands[command], &self.tasks[first..end], &mut reply);
+        self.reply_of(command, &self.commands[command], self.tasks_of(command..command + 1), &mut reply);
         reply
+    }
+
+    pub(super) fn tasks_of(&self, commands: Range<usize>) -> &[Task] {
+        let before = |command| self.tasks.partition_point(|task| task.command < command);
+        &self.tasks[before(commands.start)..before(commands.end)]
     }
 
     fn reply_of(&self, at: usize, command: &CommandReply, tasks: &[Task], to: &mut Rope) {

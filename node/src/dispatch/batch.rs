@@ -323,7 +323,7 @@ impl Batch {
             combine: Combine::InPlace,
             failure: None,
             is_muted: false,
-            is_part: false,
+            is_inner: false,
             counted: Counted::Nothing,
         });
     }

@@ -75,7 +75,7 @@ pub fn run(
     true
 }
 
-/// Asks some partitions whether they are served, for the opened command: its reply is a number if all are,
+/// Asks some partitions whether they are served, for the opened command: its reply is the number of their keys if all are,
 /// and, for a strong caller, if every write there until now is on all copies.
 pub(super) fn ask(batch: &mut Batch, node: &Node, view: &View, caller: Caller, partitions: &[PartitionId]) {
     let partitions = partitions.iter().copied();

@@ -1,7 +1,8 @@
 //! What a batch waits for before it is answered.
 //!
 //! For: sending tasks to where they run, waiting once for acknowledgements and forwarded replies,
-//! and running again what could not run yet, until nothing is open or the deadline has passed.
+//! and running again what could not run yet, until nothing is open or the deadline has passed; then what
+//! has waited for all that: messages, and the replies of transactions that are made of several.
 //! Not here: execution (`batch`), other nodes (`remote`), acknowledgements and leases (`settle`), reads that are
 //! run once more (`repeat`), lengthy commands (`turn`).
 
@@ -21,7 +22,7 @@ use super::parts::{Counted, Failure, Into, TaskRequest, TaskState};
 use super::publish::{self, Published};
 use super::route::{Port, moved};
 use crate::env::Tick;
-use crate::executor::blocking;
+use crate::executor::{Effort, blocking};
 use crate::net::herald;
 use crate::node::Node;
 use crate::store::Source;
@@ -69,12 +70,13 @@ impl Batch {
         // Behind that, so that a lease that ends meanwhile costs no answer.
         self.receipts.wait(node, deadline).await;
         if !published.is_empty() || !self.composed.is_empty() {
+            self.bound_composed(most);
             Box::pin(self.publish_late(node, input, deadline, published)).await;
         }
         deadline
     }
 
-    /// Sends what was `published` behind commands that were not done then, and are now; then transactions have all their parts.
+    /// Sends what was `published` behind commands that were not done then, and are now; then transactions can be composed.
     async fn publish_late(
         &mut self,
         node: &Arc<Node>,
@@ -142,8 +144,8 @@ impl Batch {
                 deadline = deadline.max(node.clock().now() + patience);
                 continue;
             }
-            if self.task_bytes >= most && self.first_part_of(pending) > self.part.start {
-                self.part.end = self.first_part_of(pending);
+            if self.task_bytes >= most && self.beginning_of(pending) > self.part.start {
+                self.part.end = self.beginning_of(pending);
                 break;
             }
             if has_progressed || is_full {
@@ -184,6 +186,7 @@ impl Batch {
 
     /// A command has taken so much longer than is known, unless it was counted already.
     pub(super) fn add_time(&mut self, command: usize, took: Duration) {
+        let command = self.end_of(command);
         match self.late.last_mut() {
             _ if self.commands[command].counted != Counted::Nothing => {}
             Some((last, all)) if *last == command => *all += took,
@@ -237,11 +240,12 @@ impl Batch {
         }
     }
 
-    /// Runs pending tasks that this node may run by now, in order, until the values of an `MGET` ask for a rest.
+    /// Runs pending tasks that this node may run by now, in order, until the values of an `MGET`, or the units of a
+    /// transaction, ask for a rest.
     pub(super) fn run_pending(&mut self, node: &Node, input: &[u8]) {
         self.begin_again(node);
         let mut reader = self.reader();
-        let (view, mut copied) = (node.view(), 0);
+        let (view, mut copied, tired) = (node.view(), 0, self.effort + Effort::MAX);
         for at in 0..self.tasks.len() {
             let task = &self.tasks[at];
             if task.state != TaskState::Pending {
@@ -286,7 +290,7 @@ impl Batch {
                 let reply = std::mem::take(&mut self.scratch);
                 copied += if self.tasks[at].is_element { reply.copied().len() } else { 0 };
                 self.take_reply(at, reply);
-                if copied >= COPIED_BYTES_MAX {
+                if copied >= COPIED_BYTES_MAX || self.commands[command].is_inner && self.effort >= tired {
                     self.is_resting = true;
                     return;
                 }

@@ -24,7 +24,7 @@ pub(super) struct CommandReply {
     /// Its reply is thrown away.
     pub is_muted: bool,
     /// It is one of those of which the reply of a transaction is composed, and has none of its own.
-    pub is_part: bool,
+    pub is_inner: bool,
     /// What it counts for.
     pub counted: Counted,
 }
@@ -76,7 +76,7 @@ pub(super) enum Combine {
     },
     /// The first task's reply that is not null.
     Any,
-    /// Of the replies of the parts before it, which is done when the batch is finished (`transaction::composed`).
+    /// Of the replies of the inner commands before it, which is done when the batch is finished (`transaction::composed`).
     Composed,
     /// An error: it would be longer than a reply may be.
     TooLarge,

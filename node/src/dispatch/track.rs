@@ -64,6 +64,7 @@ pub fn before(
     let Some(options) = &mut session.tracking else { return };
     // A transaction may have `CLIENT CACHING` among its commands.
     let keeps = options.keeps() || spec.id == CommandId::Exec && session.transaction.is_mixed();
+    options.is_keeping = keeps;
     if !spec.full_name.starts_with("client|") && spec.id != CommandId::Multi {
         options.is_marked = false;
     }
@@ -90,7 +91,7 @@ pub fn before(
 
 /// The same for a script that has named no key, and is about to run on a slot all the same.
 pub(super) fn before_unnamed(node: &Node, caller: Caller, session: &Session, client: &Client) {
-    if let Some(options) = &session.tracking {
+    if let Some(options) = session.tracking.as_ref().filter(|options| options.is_keeping) {
         Reader { node, client, reads_copies: caller.reads_copies, hears_all: options.is_broadcast }
             .note_unknown();
     }

@@ -193,8 +193,8 @@ mod tests {
     proptest! {
         #[test]
         fn short_requests_are_allowed_as_any_others(
-            words in subsequence(vec!["%R~a*", "%W~*b", "~c", "+@read", "+set|ab", "+setex", "+psetex", "-mget", "(~* +set)", "(%R~b +get)"], 0..9),
-            line in select(vec!["GET k", "MGET k", "SET k get", "SET k v EX 5", "SETEX k 5 v", "PSETEX k 5 v"]),
+            words in subsequence(vec!["%R~a*", "%W~*b", "~c", "+@read", "+set|ab", "+setex", "+psetex", "-mget", "+del", "+unlink", "(~* +set)", "(%R~b +get)"], 0..11),
+            line in select(vec!["GET k", "MGET k", "SET k get", "SET k v EX 5", "SETEX k 5 v", "PSETEX k 5 v", "DEL k", "UNLINK k"]),
             key in select(vec!["a", "ab", "b", "c", "d"]),
         ) {
             let (mut rules, mut bytes, mut parser) = (Rules::default(), BytesMut::new(), RequestParser::default());

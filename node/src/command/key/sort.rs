@@ -151,9 +151,10 @@ fn items(value: ValueRef<'_>, places: Range<usize>) -> Box<dyn Iterator<Item = S
         ValueRef::Set(set) => Box::new(set.iter().skip(places.start).take(places.len())),
         ValueRef::SortedSet(set) => match set.walk_packed(places.clone(), false) {
             Some(members) => Box::new(members.map(|(member, _)| member.into())),
-            None => {
-                Box::new(set.walk(places, false).filter_map(|(it, _)| it.borrowed().map(StringRef::Bytes)))
-            }
+            None => Box::new(
+                set.walk(places, false)
+                    .map(|(it, _)| StringRef::Bytes(it.borrowed().expect("a table keeps texts"))),
+            ),
         },
         ValueRef::String(_) | ValueRef::Hash(_) | ValueRef::Stream(_) => unreachable!("those are refused"),
     }

@@ -1,7 +1,7 @@
 //! Short transactions that publish, or have keys of several slots, among the other commands of a batch.
 //!
-//! For: letting those of a connection that many share wait for other nodes together. Each unit and each message is a command
-//! of the batch, a *part*, which settles, fails and is repeated by itself; the reply of `EXEC` is composed of theirs.
+//! For: letting those of a connection that many share wait for other nodes together. Each unit and each message is an
+//! *inner* command of the batch, which settles, fails and is repeated by itself; the reply of `EXEC` is composed of theirs.
 //! Not here: those that have to run between batches (`apart`, `several`), what they become (`several::Plan`).
 
 use std::collections::HashMap;
@@ -18,7 +18,7 @@ use super::super::batch::Batch;
 use super::super::caller::Caller;
 use super::super::keyless::Asker;
 use super::super::own::submit_rope;
-use super::super::parts::Combine;
+use super::super::parts::{Combine, Task};
 use super::super::publish::Published;
 use super::apart::{Keyless, array, in_one_piece};
 use super::queue::Taken;
@@ -26,7 +26,7 @@ use super::several::{self, Place, Plan};
 use super::{CROSS_SLOT, begin, take};
 use crate::node::Node;
 
-/// A transaction whose parts are commands of a batch: its units, then its messages, and behind them its `EXEC`.
+/// A transaction as commands of a batch: its units, then its messages, and behind them its `EXEC`.
 pub(in crate::dispatch) struct Composed {
     taken: Arc<Taken>,
     places: Vec<Place>,
@@ -58,20 +58,25 @@ pub(super) fn run(batch: &mut Batch, node: &Node, view: &View, caller: Caller, a
     };
     let request = batch.last().request.clone();
     batch.take_back();
-    let open_part = |batch: &mut Batch| {
+    let open_inner = |batch: &mut Batch| {
         batch.open(request.clone(), caller);
-        batch.last().is_part = true;
+        batch.last().is_inner = true;
     };
     let first = batch.len();
     for (slot, unit) in units.into_iter().map(several::Unit::request) {
-        open_part(batch);
-        submit_rope(batch, node, view, view.partition_of_slot(slot), unit, caller);
+        open_inner(batch);
+        let partition = view.partition_of_slot(slot);
+        if batch.len() > first + 1 && batch.is_tired(node) {
+            batch.block(partition);
+            batch.is_resting = true;
+        }
+        submit_rope(batch, node, view, partition, unit, caller);
     }
     let (units, mut parser) = (first..batch.len(), RequestParser::unlimited());
     for message in taken.commands().iter().filter(|command| command.slot.is_none()) {
         let message = taken.request(message).into_bytes();
         let args = parser.whole(&message).expect("a request that was parsed before it was queued");
-        open_part(batch);
+        open_inner(batch);
         // Behind the tasks of the units it is held back until those are done.
         batch.publish(node, view, false, &args, caller);
     }
@@ -87,9 +92,25 @@ impl Batch {
         self.len() - self.composed.iter().map(|it| it.exec - it.units.start).sum::<usize>()
     }
 
-    /// The first part of the transaction to which a command belongs; else itself.
-    pub(in crate::dispatch) fn first_part_of(&self, command: usize) -> usize {
-        command - self.commands[..command].iter().rev().take_while(|it| it.is_part).count()
+    /// The first inner command of the transaction to which a command belongs; else itself.
+    pub(in crate::dispatch) fn beginning_of(&self, command: usize) -> usize {
+        command - self.commands[..command].iter().rev().take_while(|it| it.is_inner).count()
+    }
+
+    /// The `EXEC` to which an inner command belongs; else itself.
+    pub(in crate::dispatch) fn end_of(&self, command: usize) -> usize {
+        command + self.commands[command..].iter().take_while(|it| it.is_inner).count()
+    }
+
+    /// Composing copies replies that are only held so far: transactions behind `most` bytes of those are left to a later part.
+    pub(in crate::dispatch) fn bound_composed(&mut self, most: usize) {
+        let mut bytes = 0;
+        let behind = self.composed.iter().find(|it| {
+            let before = bytes;
+            bytes += self.tasks_of(it.units.clone()).iter().map(Task::reply_bytes).sum::<usize>();
+            before >= most.max(1)
+        });
+        self.part.end = self.part.end.min(behind.map_or(usize::MAX, |it| it.units.start));
     }
 
     /// Takes the replies of the units that are done, from among the `late` ones if they were repeated. A transaction of one slot

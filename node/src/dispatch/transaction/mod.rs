@@ -103,7 +103,7 @@ fn push(
     asker: &mut Asker<'_>,
 ) -> Result<(), &'static str> {
     let transaction = &mut asker.session.transaction;
-    let is_wanted = |digest: &Digest| slot.is_none_or(|slot| transaction.is_first_call(slot, digest));
+    let is_wanted = |digest: &Digest| slot.is_none_or(|slot| transaction.note_call(slot, digest));
     match scripts::with_source(node, spec.id, args, is_wanted) {
         None => transaction.push(spec, args, source, slot, is_split),
         Some((spec, name, script)) => {

@@ -200,8 +200,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Notes a call of a script on a slot, which brings the source along if it is the first.
-    pub fn is_first_call(&mut self, slot: u16, script: &Digest) -> bool {
+    /// Notes a call of a script on a slot; true if it is the first, which has to bring the source along.
+    pub fn note_call(&mut self, slot: u16, script: &Digest) -> bool {
         self.queue.get_or_insert_default().brought.insert((slot, *script))
     }
 
