@@ -54,7 +54,10 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// A request waits so much longer for each MiB of it: about as long as short entries take to make that room for one before it.
 const PATIENCE_MIB: Duration = Duration::from_millis(100);
 
-/// While so many wait, no more of a new request is read than tells its length: they hold that until their turn.
+/// While so many long requests wait, no more of a new one is read than tells its length: they hold that until their turn,
+/// and thirty that have 64 KiB each are 3 % of a small node.
+const SHORT_LINE: usize = 4;
+/// The same for those of middling length, which stand in line from so many on.
 const LONG_LINE: usize = 32;
 /// Enough for a command, a long key and the length of its value.
 pub(super) const HEAD_BYTES: usize = 2 << 10;
@@ -151,7 +154,11 @@ impl Intake {
     /// The most bytes that are read at first of what may be a long request.
     #[inline]
     pub(super) fn first_bytes(&self) -> usize {
-        if are_many(&self.waiting) || are_many(&self.middling) { HEAD_BYTES } else { usize::MAX }
+        if Arc::strong_count(&self.waiting) > SHORT_LINE || are_many(&self.middling) {
+            HEAD_BYTES
+        } else {
+            usize::MAX
+        }
     }
 
     /// Has a new long request to wait in the lobby, under a memory limit of so many bytes? A place that becomes free in the
