@@ -316,7 +316,8 @@ fn the_last_keys_make_room_for_a_large_one() {
 #[test]
 fn what_was_refused_finds_room_once_a_key_has_a_deadline() {
     let cluster = Cluster::start_with(1, &["--maxmemory", "20mb", "--maxmemory-policy", "volatile-lru"]);
-    let (mut client, value) = (cluster.client(0), vec![b'v'; 3_000_000]);
+    // Three fit, and a fourth is far too much: one that is a little too much may get in, and would use up the room that is made.
+    let (mut client, value) = (cluster.client(0), vec![b'v'; 3_300_000]);
     let mut set = |name: &str| {
         client.call_bytes(&[b"SET", name.as_bytes(), &value]).map_err(|error| error.to_string()).and_then(
             |reply| match reply.error() {
