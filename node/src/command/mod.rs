@@ -17,8 +17,7 @@ use crate::replication::effect::{Effect, Effects, Reach};
 use crate::script::Scripts;
 use crate::store::keyspace::{Keyspace, Place, seconds};
 use crate::store::limit::Leeway;
-use crate::store::packed::PackedRef;
-use crate::store::packed::Word;
+use crate::store::packed::{PackedRef, Word};
 use crate::store::{
     Change, Classes, Collection, EntryRef, Garbage, Item, Kind, Open, Source, StringRef, StringValue, Value,
     ValueRef,
@@ -459,7 +458,7 @@ fn reply_items<'i>(
     )
 }
 
-/// Writes each of these as a bulk string: three times as fast as by way of an [`Item`] each.
+/// Writes each of these as a bulk string, without making an [`Item`] of each, which costs as much as writing it.
 fn reply_packed(reply: &mut ReplyWriter<'_>, items: PackedRef<'_>) {
     items.iter().for_each(|word| reply_string(reply, word.into()));
 }

@@ -27,6 +27,7 @@ use korum_protocol::rope::Rope;
 
 use super::caller::{Caller, Spared};
 use crate::command::slate::Slate;
+use crate::command::tracking::Options;
 use crate::command::tracking::Outcome;
 use crate::net::clients::Client;
 use crate::net::session::Session;
@@ -71,7 +72,7 @@ pub fn before(
     if !keeps {
         return;
     }
-    let reader = Reader { node, client, reads_copies: caller.reads_copies, hears_all: options.is_broadcast };
+    let reader = Reader::of(node, client, caller, *options);
     if spec.id == CommandId::Exec {
         let Some(reads) = session.transaction.reads() else { return reader.note_unknown() };
         let mut parser = RequestParser::unlimited();
@@ -91,9 +92,8 @@ pub fn before(
 
 /// The same for a script that has named no key, and is about to run on a slot all the same.
 pub(super) fn before_unnamed(node: &Node, caller: Caller, session: &Session, client: &Client) {
-    if let Some(options) = session.tracking.as_ref().filter(|options| options.is_keeping) {
-        Reader { node, client, reads_copies: caller.reads_copies, hears_all: options.is_broadcast }
-            .note_unknown();
+    if let Some(options) = session.tracking.filter(|options| options.is_keeping) {
+        Reader::of(node, client, caller, options).note_unknown();
     }
 }
 
@@ -105,7 +105,11 @@ struct Reader<'a> {
     hears_all: bool,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn of(node: &'a Node, client: &'a Client, caller: Caller, options: Options) -> Self {
+        Self { node, client, reads_copies: caller.reads_copies, hears_all: options.is_broadcast }
+    }
+
     /// Will this node hear of every later change?
     fn is_sure(&self) -> bool {
         let node = self.node;

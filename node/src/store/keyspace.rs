@@ -188,7 +188,7 @@ impl Keyspace {
     /// Whether `key` has an entry, expired or not.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
-        self.table.find(self.hash_position(key), key).is_some()
+        !self.lacks(self.place(key))
     }
 
     /// The slot of a living entry; an expired one is removed, and its `Delete` recorded.

@@ -47,9 +47,9 @@ pub fn runs_alone(spec: &CommandSpec, session: &Session) -> bool {
     let transaction = &session.transaction;
     match spec.id {
         CommandId::Watch => !transaction.is_open(),
+        CommandId::Exec if transaction.is_one_unit() => false,
         // The rights to publish are asked again, between batches.
-        CommandId::Exec if transaction.is_mixed() && session.is_restricted => true,
-        CommandId::Exec => !transaction.is_one_unit() && !transaction.suits_a_batch(),
+        CommandId::Exec => !transaction.suits_a_batch() || session.is_restricted && transaction.is_mixed(),
         _ => false,
     }
 }

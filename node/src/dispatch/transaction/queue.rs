@@ -1,7 +1,7 @@
 //! What a connection has queued since `MULTI`, and what it watches.
 //!
-//! For: the state of a transaction before it is executed, within bounds; what it makes of it in the end.
-//! Not here: replies and routing (`transaction`), execution (`command::transaction`).
+//! For: the state of a transaction before it is executed, within bounds.
+//! Not here: what is made of it in the end (`taken`), replies and routing (`transaction`), execution (`command::transaction`).
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -15,10 +15,13 @@ use korum_protocol::resp::reply::encode_header;
 use korum_protocol::rope::Rope;
 
 use super::bulks::Bulks;
-use crate::command::LENGTHY_BYTES;
-use crate::command::unit::{UnitWriter, Watched, put_front, put_word};
+use crate::command::unit::Watched;
 use crate::script::Digest;
 use crate::store::Source;
+
+mod taken;
+
+pub use taken::Taken;
 
 /// Commands of one transaction: some ten milliseconds under its partition's lock.
 pub const COMMANDS_MAX: usize = 65_536;
@@ -32,8 +35,6 @@ pub const WATCHED_BYTES_MAX: usize = 17 << 20;
 /// Bytes that are counted for each argument, and each command, beside what it says.
 const OVERHEAD_BYTES: usize = 16;
 
-/// To find a command its place in a unit takes as long as to copy so many bytes.
-const PLANNED_BYTES: usize = 500;
 /// So many bytes of commands that read are parsed again for a client that keeps its reads: some thousand keys.
 const READ_BYTES_MAX: usize = 128 << 10;
 
@@ -315,97 +316,6 @@ impl Transaction {
         let watched = std::mem::take(&mut self.watched);
         self.unwatch();
         Some(Taken { queue, watched })
-    }
-}
-
-/// A transaction that is to be executed.
-pub struct Taken {
-    queue: Queue,
-    watched: Vec<(Watched, u16)>,
-}
-
-impl Taken {
-    /// A command was refused while it was queued.
-    #[must_use]
-    pub fn has_failed(&self) -> bool {
-        self.queue.has_failed
-    }
-
-    /// It is so much that making requests of it is lengthy.
-    #[must_use]
-    pub fn is_long(&self) -> bool {
-        self.queue.bytes + PLANNED_BYTES * self.queue.commands.len() >= LENGTHY_BYTES
-    }
-
-    /// The commands, in order.
-    #[must_use]
-    pub fn commands(&self) -> &[Queued] {
-        &self.queue.commands
-    }
-
-    /// The slot of all keys, watched ones included; `None` if there are no keys.
-    ///
-    /// # Errors
-    /// When they are in several.
-    pub fn slot(&self) -> Result<Option<u16>, Crossing> {
-        only_slot(&self.queue.commands, &self.watched)
-    }
-
-    /// The watched keys, each with its slot.
-    #[must_use]
-    pub fn watched(&self) -> &[(Watched, u16)] {
-        &self.watched
-    }
-
-    /// The request that executes the commands with keys on their partition. What is to be removed everywhere is
-    /// removed there in its place, so that it is not removed after what came behind it.
-    #[must_use]
-    pub fn unit(&self, slot: u16, partition: u16) -> Rope {
-        let mut request = Rope::new();
-        self.put_unit(slot, partition, &mut request);
-        request
-    }
-
-    /// Appends that request.
-    pub fn put_unit(&self, slot: u16, partition: u16, out: &mut Rope) {
-        let writes =
-            |it: &Queued| it.flushes() || it.slot.is_some() && !it.spec.flags.contains(Flags::READONLY);
-        let watched = self.watched.iter().map(|(watched, _)| watched);
-        let counts = self.commands().iter().filter_map(Queued::arguments_in_unit);
-        put_front(slot, watched, counts, !self.commands().iter().any(writes), out);
-        for row in self.commands().chunk_by(|one, next| one.is_sent() && next.is_sent()) {
-            if row[0].is_sent() {
-                self.queue.bulks.put(row[0].bulks.start..row[row.len() - 1].bulks.end, out);
-            } else if let Some(count) = row[0].arguments_in_unit() {
-                let words = ["KORUM", "CLEAR", &partition.to_string(), "DB"];
-                words[..count].iter().for_each(|word| put_word(word.as_bytes(), out));
-            }
-        }
-    }
-
-    /// Leaves its room to the next transaction of this thread, unless it is much.
-    pub fn recycle(self) {
-        let Self { queue: Queue { mut commands, mut bulks, bytes, .. }, mut watched } = self;
-        if bytes <= SPARE_BYTES_MAX {
-            commands.clear();
-            bulks.clear();
-            SPARE_QUEUE.set(Queue { commands, bulks, ..Queue::default() });
-        }
-        if (1..=SPARE_WATCHED_MAX).contains(&watched.len()) {
-            watched.clear();
-            SPARE_WATCHED.set(watched);
-        }
-    }
-
-    /// One of the commands as a request of its own.
-    #[must_use]
-    pub fn request(&self, command: &Queued) -> Rope {
-        self.queue.request(command)
-    }
-
-    /// Appends one of the commands to a unit.
-    pub(super) fn put(&self, command: &Queued, writer: &mut UnitWriter) {
-        writer.push(command.arguments, |body| self.queue.bulks.put(command.bulks.clone(), body));
     }
 }
 
