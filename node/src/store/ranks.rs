@@ -105,19 +105,32 @@ impl Ranks {
             + self.chunks.capacity() * (size_of::<Chunk>() + 3 * size_of::<usize>())
     }
 
-    /// The spot of the first item for which `is_before` is not true; behind the last one if it is for all. `None` if there
-    /// are no items.
-    fn find(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Option<Spot> {
+    /// The block of the first item for which `is_before` is not true, or the last one: where it begins, and its items.
+    fn find_block(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Option<(Spot, &[Ranked])> {
         let mut ends_before = |block: &Block| is_before(block.last);
-        // Behind the last item: in the last block.
         let (_, others) = self.chunks.split_last()?;
         let chunk = others.partition_point(|chunk| chunk.blocks.last().is_some_and(&mut ends_before));
         let blocks = &self.chunks[chunk].blocks;
         let block = blocks[..blocks.len() - 1].partition_point(ends_before);
         let items = &blocks[block].items[..];
-        // All at once: each step of the search would wait for a line of its own.
+        // All at once: each step of a search would wait for a line of its own.
         near::fetch(items, size_of_val(items));
-        Some(Spot { chunk, block, offset: items.partition_point(|&item| is_before(item)) })
+        Some((Spot { chunk, block, offset: 0 }, items))
+    }
+
+    /// The spot of that item; behind the last one if it is true for all. `None` if there are no items.
+    fn find(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Option<Spot> {
+        let (first, items) = self.find_block(&mut is_before)?;
+        Some(Spot { offset: items.partition_point(|&item| is_before(item)), ..first })
+    }
+
+    /// The spot of an item, if it is there; `is_before` tells those that come before it. In its block it is known by its number,
+    /// which is at hand, while what orders equal scores lies elsewhere for each.
+    fn find_item(&self, wanted: Ranked, is_before: impl FnMut(Ranked) -> bool) -> Option<Spot> {
+        let (first, items) = self.find_block(is_before)?;
+        let lower = items.partition_point(|item| { item.score }.get() < { wanted.score }.get());
+        let offset = lower + items[lower..].iter().position(|item| item.item == wanted.item)?;
+        Some(Spot { offset, ..first })
     }
 
     /// Items before a spot.
@@ -148,6 +161,12 @@ impl Ranks {
     #[must_use]
     pub fn partition_point(&self, is_before: impl FnMut(Ranked) -> bool) -> usize {
         self.find(is_before).map_or(0, |spot| self.rank(spot))
+    }
+
+    /// The rank of an item, if it is there; `is_before` tells those that come before it, here and below.
+    #[must_use]
+    pub fn rank_of(&self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) -> Option<usize> {
+        self.find_item(item, is_before).map(|spot| self.rank(spot))
     }
 
     /// The score of the first item.
@@ -210,20 +229,17 @@ impl Ranks {
         }
     }
 
-    /// Puts another item, with the same score, in the place of the first one for which `is_before` is not true.
-    pub fn replace(&mut self, item: u32, is_before: impl FnMut(Ranked) -> bool) {
-        let Some(spot) = self.find(is_before) else { return };
+    /// Gives an item another number.
+    pub fn renumber(&mut self, item: Ranked, number: u32, is_before: impl FnMut(Ranked) -> bool) {
+        let Some(spot) = self.find_item(item, is_before) else { return };
         let block = &mut Arc::make_mut(&mut self.chunks[spot.chunk]).blocks[spot.block];
-        block.edit(|items| items.get_mut(spot.offset).into_iter().for_each(|place| place.item = item));
+        block.edit(|items| items[spot.offset].item = number);
     }
 
-    /// Removes the first item for which `is_before` is not true.
-    pub fn remove(&mut self, is_before: impl FnMut(Ranked) -> bool) {
-        let Some(Spot { chunk: at, block, offset }) = self.find(is_before) else { return };
+    /// Removes an item.
+    pub fn remove(&mut self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) {
+        let Some(Spot { chunk: at, block, offset }) = self.find_item(item, is_before) else { return };
         let Chunk { len, blocks } = Arc::make_mut(&mut self.chunks[at]);
-        if offset >= blocks[block].len() {
-            return;
-        }
         blocks[block].edit(|items| items.remove(offset));
         *len -= 1;
         if blocks[block].items.is_empty() {

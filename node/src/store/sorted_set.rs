@@ -140,7 +140,7 @@ impl Table {
         let index = match self.find(member) {
             Some((_, old)) if old == score => return,
             Some((index, old)) => {
-                self.take_rank(old, member);
+                self.take_rank(index, old, member);
                 self.members.overwrite(index, 0, &score.to_bytes());
                 index
             }
@@ -154,21 +154,22 @@ impl Table {
         self.ranks = ranks;
     }
 
-    fn take_rank(&mut self, score: Score, member: &[u8]) {
+    fn take_rank(&mut self, index: usize, score: Score, member: &[u8]) {
         let mut ranks = std::mem::take(&mut self.ranks);
-        ranks.remove(|item| self.is_before(item, score, member));
+        ranks.remove(Ranked { score, item: index as u32 }, |item| self.is_before(item, score, member));
         self.ranks = ranks;
     }
 
     fn remove(&mut self, member: &[u8]) {
         let Some((index, score)) = self.find(member) else { return };
-        self.take_rank(score, member);
+        self.take_rank(index, score, member);
         // The last one takes the place of the one that is removed.
         let last = self.members.len() - 1;
         if index != last {
             let mut ranks = std::mem::take(&mut self.ranks);
             if let Some((moved, score)) = self.pair(last as u32) {
-                ranks.replace(index as u32, |item| self.is_before(item, score, &moved));
+                let old = Ranked { score, item: last as u32 };
+                ranks.renumber(old, index as u32, |item| self.is_before(item, score, &moved));
             }
             self.ranks = ranks;
         }

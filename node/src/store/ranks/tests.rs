@@ -16,6 +16,7 @@ fn compare(ranks: &Ranks, model: &BTreeSet<u32>) -> Result<(), TestCaseError> {
     let step = (model.len() / 7).max(1);
     for (rank, item) in model.iter().enumerate().step_by(step) {
         prop_assert_eq!(ranks.partition_point(|other| other.item < *item), rank);
+        prop_assert_eq!(ranks.rank_of(ranked(*item), |other| other.item < *item), Some(rank));
         prop_assert!(ranks.upwards(rank).eq(model.iter().skip(rank).copied()));
         prop_assert!(ranks.downwards(rank).eq(model.iter().take(rank + 1).rev().copied()));
     }
@@ -39,14 +40,14 @@ proptest! {
                         ranks.insert(ranked(item), |other| other.item < item);
                     }
                 } else if model.remove(&item) {
-                    ranks.remove(|other| other.item < item);
+                    ranks.remove(ranked(item), |other| other.item < item);
                 }
             }
             compare(&ranks, &model)?;
         }
         while let Some(item) = model.pop_last() {
             prop_assert_eq!(ranks.upwards(model.len()).next(), Some(item));
-            ranks.remove(|other| other.item < item);
+            ranks.remove(ranked(item), |other| other.item < item);
         }
         compare(&ranks, &model)?;
     }
@@ -69,11 +70,11 @@ fn many_items_make_chunks_and_leave_none_behind() {
     ranks.check();
     assert!(ranks.upwards(0).eq(0..2 * count));
     let clone = ranks.clone();
-    ranks.replace(9, |other| other.item < 9);
+    ranks.renumber(ranked(9), 9, |other| other.item < 9);
     for item in 0..2 * count {
         // Now from the front, now from the middle.
         let item = if item % 2 == 0 { item / 2 } else { 2 * count - 1 - item / 2 };
-        ranks.remove(|other| other.item < item);
+        ranks.remove(ranked(item), |other| other.item < item);
     }
     ranks.check();
     assert!(ranks.chunks.is_empty());
@@ -87,7 +88,8 @@ fn what_is_thinned_out_from_either_end_gives_its_room_back() {
         let mut ranks = Ranks::default();
         (0..count).for_each(|item| ranks.insert(ranked(item), |_| true));
         let all = (0..count).map(|step| if is_upwards { step } else { count - 1 - step });
-        all.filter(|item| item % 100 > 0).for_each(|item| ranks.remove(|other| other.item < item));
+        all.filter(|item| item % 100 > 0)
+            .for_each(|item| ranks.remove(ranked(item), |other| other.item < item));
         ranks.check();
         assert!(ranks.upwards(0).eq((0..count).step_by(100)));
         assert!(ranks.chunks.len() == 1 && ranks.heap_bytes() < 1000 * 48, "{}", ranks.heap_bytes());

@@ -11,6 +11,7 @@ use super::{Form, Pair, Scored, SortedSet, Table, score_of, spelled};
 use crate::store::collection::{Collection, Scan};
 use crate::store::item::Item;
 use crate::store::packed::{PackedRef, Word};
+use crate::store::ranks::Ranked;
 use crate::store::score::Score;
 use crate::store::value::ValueRef;
 
@@ -95,8 +96,9 @@ impl<'a> SortedSetRef<'a> {
         match self.0 {
             FormRef::Packed(packed) => packed.position(member, 2),
             FormRef::Table(table) => {
-                let (_, score) = table.find(member)?;
-                Some(table.ranks.partition_point(|ranked| table.is_before(ranked, score, member)))
+                let (index, score) = table.find(member)?;
+                let item = Ranked { score, item: index as u32 };
+                table.ranks.rank_of(item, |ranked| table.is_before(ranked, score, member))
             }
         }
     }
