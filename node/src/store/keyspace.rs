@@ -258,16 +258,23 @@ impl Keyspace {
         Some(self.table.get(slot))
     }
 
-    /// As [`Self::look`], and marks an access.
+    /// As [`Self::look`], and marks an access, or a miss.
     pub fn read(&mut self, place: Place<'_>, now_ms: u64, effects: &mut Effects) -> Option<EntryRef<'_>> {
-        let slot = self.living(place, now_ms, effects)?;
+        let Some(slot) = self.living(place, now_ms, effects) else {
+            self.ghost.note_miss(place.position);
+            return None;
+        };
         Some(self.table.touch(slot, seconds(now_ms)))
     }
 
     /// As [`Self::read`], for a string of at most [`SHORT_BYTES_MAX`](super::allocator::SHORT_BYTES_MAX).
     #[inline]
     pub fn read_short(&mut self, place: Place<'_>, now_ms: u64) -> Seen<'_> {
-        self.table.read_short(place.position, place.key, now_ms)
+        let seen = self.table.read_short(place.position, place.key, now_ms);
+        if matches!(seen, Seen::Nothing) {
+            self.ghost.note_miss(place.position);
+        }
+        seen
     }
 
     /// Is nothing there, not even what has expired?

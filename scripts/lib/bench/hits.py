@@ -76,6 +76,18 @@ def lru_misses(trace, keys):
     return cache.cache_info().misses
 
 
+def exchange(connection, requests):
+    """The bytes of the replies to these encoded requests."""
+    connection.send(b"".join(requests) + encode(["PING"]))
+    replies = bytearray()
+    while not replies.endswith(b"+PONG\r\n"):
+        more = connection.socket.recv(1 << 16)
+        if not more:
+            raise Problem("a server has closed the connection")
+        replies += more
+    return replies
+
+
 class Cache:
     """A server to which traces are played."""
 
@@ -109,13 +121,7 @@ class Cache:
         misses = 0
         with Connection(self.server.ports[0], timeout=30) as connection:
             for at in range(0, len(trace), ROW):
-                connection.send(b"".join(self.request % key for key in trace[at:at + ROW]) + encode(["PING"]))
-                replies = b""
-                while not replies.endswith(b"+PONG\r\n"):
-                    more = connection.socket.recv(1 << 16)
-                    if not more:
-                        raise Problem(f"{self.server.name} has closed the connection")
-                    replies += more
+                replies = exchange(connection, (self.request % key for key in trace[at:at + ROW]))
                 misses += replies.count(NOTHING) + replies.count(b"-OOM")
             return misses, connection.call("DBSIZE")
 

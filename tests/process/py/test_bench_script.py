@@ -160,6 +160,11 @@ class Runs(unittest.TestCase):
         # Everything fits, so each key is missed once, by all.
         self.assertEqual(told["tables"][0]["rows"][0][1:], [10_000, 2000, 2000, 25, 25, 0, 0, 0])
 
+    def test_late(self):
+        _, told = self.script("late", "--limit", 6, "--size", 4000, "--lags", 1, 150)
+        soon, never = (row[1:3] for row in told["tables"][0]["rows"])
+        self.assertTrue(soon[1] > 90 and max(never) < 10, told)
+
     def test_fill(self):
         _, told = self.script("fill", "--keys", 2000, "--rate", 10_000, "--tag")
         self.assertEqual([[row[0] for row in table["rows"]] for table in told["tables"]], [["floor", "redis", "korum"]] * 2)

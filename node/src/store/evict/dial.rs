@@ -12,6 +12,7 @@ use rand::SeedableRng;
 
 use super::hand::{Hand, Stint};
 use super::threshold::Threshold;
+use super::trial::Trial;
 use crate::env::random::Random;
 use crate::store::position::HashPosition;
 use crate::store::row::AT_ONCE;
@@ -32,6 +33,7 @@ pub struct Dial {
     broken_off: BTreeMap<usize, HashPosition>,
     /// Of all stints that have ended.
     threshold: Threshold,
+    trial: Trial,
     random: Random,
 }
 
@@ -45,6 +47,7 @@ impl Dial {
             idle: Vec::new(),
             broken_off: BTreeMap::new(),
             threshold: Threshold::default(),
+            trial: Trial::default(),
             random,
         }
     }
@@ -86,7 +89,9 @@ impl Dial {
             self.idle.pop().unwrap_or_else(|| Box::new(Hand::new(Random::from_rng(&mut self.random))));
         if first == 0 {
             self.threshold.fade();
+            self.trial.weigh();
         }
+        hand.pace = self.trial.pace();
         hand.threshold.learn(&self.threshold);
         hand.stint = Stint { number, round: number / stints, partitions, broken_off };
         self.open.push(number);
@@ -100,6 +105,7 @@ impl Dial {
             return self.idle.push(hand);
         }
         hand.threshold.tell(&mut self.threshold);
+        self.trial.regrets.absorb(&mut hand.regrets);
         self.open.retain(|&number| number != hand.stint.number);
         self.broken_off.extend(std::mem::take(&mut hand.stint.broken_off));
         self.idle.insert(self.idle.partition_point(|idle| idle.partition().is_none()), hand);

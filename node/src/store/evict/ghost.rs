@@ -1,17 +1,23 @@
 //! Keys that were evicted a short while ago.
 //!
-//! For: telling that a key that arrives has been here, so that it need not prove again that it is wanted.
+//! For: telling that a key that arrives has been here, so that it need not prove again that it is wanted; and
+//! counting which of them are missed (`trial`).
 //!
 //! One place a hash, two bytes each: the newer of two keys that meet takes the place. So what is remembered grows old by
 //! itself, and a table of as many places as there are keys remembers about as many. It grows to that size with
 //! the keys that go, which pay for it: at once it would take a fifth of what the smallest entries do.
 
 use super::heat::{Heat, USES_BITS};
+use super::trial::Regrets;
 use crate::store::gather::Mover;
 use crate::store::{HashPosition, near};
 
-/// The bits of a place that hold the uses; the others hold the fingerprint.
+/// The bits of a place: the uses, whether its miss was counted, and the fingerprint.
 const USES: u16 = (1 << USES_BITS) - 1;
+const MISSED: u16 = 1 << USES_BITS;
+const PRINT: u16 = !(USES | MISSED);
+/// Regrets are counted of one key among so many: a miss of any other touches no memory for that.
+const SAMPLE_PART: u64 = 8;
 /// Most places: 16 million keys of one partition.
 const PLACES_BITS_MAX: u32 = 24;
 /// Places for each key beyond which a table shrinks: it grows to two at most.
@@ -29,6 +35,8 @@ pub(in crate::store) struct Ghost {
     noted: u32,
     /// `2^bits` fingerprints; 0 is none.
     prints: Vec<u16>,
+    /// Since a hand came by.
+    pub(super) regrets: Regrets,
 }
 
 impl Ghost {
@@ -55,6 +63,22 @@ impl Ghost {
         }
         let (place, print) = self.find(position);
         self.prints[place] = print | u16::from(heat.uses());
+        if is_sample(position) {
+            self.regrets.note_gone(heat);
+        }
+    }
+
+    /// A key was asked for and is not there. One that has gone counts once, however often that happens.
+    #[inline]
+    pub fn note_miss(&mut self, position: HashPosition) {
+        if !is_sample(position) {
+            return;
+        }
+        let (place, print) = self.find(position);
+        if let Some(known) = self.prints.get_mut(place).filter(|known| **known & !USES == print) {
+            *known |= MISSED;
+            self.regrets.note_missed(Heat::unseen((*known & USES) as u8));
+        }
     }
 
     /// So many keys are left: it takes no more room than they are worth.
@@ -79,7 +103,7 @@ impl Ghost {
     pub fn take(&mut self, position: HashPosition) -> Heat {
         let (place, print) = self.find(position);
         match self.prints.get_mut(place) {
-            Some(known) if *known & !USES == print => Heat::returned((std::mem::take(known) & USES) as u8),
+            Some(known) if *known & PRINT == print => Heat::returned((std::mem::take(known) & USES) as u8),
             _ => Heat::default(),
         }
     }
@@ -94,8 +118,13 @@ impl Ghost {
     fn find(&self, position: HashPosition) -> (usize, u16) {
         // Positions of one partition differ in all their bits; segments are found by the top ones too.
         let mixed = position.table_hash().wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        (mixed.unbounded_shr(u64::BITS - self.bits) as usize, (mixed as u16 & !USES).max(USES + 1))
+        (mixed.unbounded_shr(u64::BITS - self.bits) as usize, (mixed as u16 & PRINT).max(!PRINT + 1))
     }
+}
+
+#[inline]
+fn is_sample(position: HashPosition) -> bool {
+    position.get().is_multiple_of(SAMPLE_PART)
 }
 
 #[cfg(test)]
@@ -112,6 +141,19 @@ mod tests {
         assert_eq!(ghost.take(position(1)).uses(), 0);
         ghost.note(position(1), Heat::unseen(2), 100);
         assert_eq!([2, 1, 1].map(|number| ghost.take(position(number)).uses()), [0, 5, 0]);
+    }
+
+    #[test]
+    fn a_key_that_has_gone_is_missed_once_and_still_known_and_others_are_not_missed() {
+        let mut samples = (0..).map(position).filter(|&position| is_sample(position));
+        let [gone, other] = [(); 2].map(|()| samples.next().expect("there is no end"));
+        let (mut ghost, mut expected, heat) = (Ghost::default(), Regrets::default(), Heat::unseen(2));
+        ghost.note_miss(gone);
+        ghost.note(gone, heat, 100);
+        [gone, other, gone].into_iter().for_each(|position| ghost.note_miss(position));
+        expected.note_gone(heat);
+        expected.note_missed(heat);
+        assert_eq!((ghost.regrets, ghost.take(gone).uses()), (expected, 5));
     }
 
     #[test]

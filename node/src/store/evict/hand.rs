@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 
 use super::census::Census;
 use super::threshold::Threshold;
+use super::trial::Regrets;
 use super::{Heat, Order, Policy, uses};
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
@@ -78,6 +79,10 @@ pub struct Hand {
     pub(super) stint: Stint,
     at: HashPosition,
     pub(super) threshold: Threshold,
+    /// Of the trial, when its stint began.
+    pub(super) pace: f32,
+    /// What ghosts have told it in its stint.
+    pub(super) regrets: Regrets,
     census: Census,
     /// The part of a key that should have gone from earlier segments.
     owed: f64,
@@ -98,6 +103,8 @@ impl Hand {
             stint: Stint::default(),
             at: HashPosition::START,
             threshold: Threshold::default(),
+            pace: 1.0,
+            regrets: Regrets::default(),
             census: Census::default(),
             owed: 0.0,
             candidates: Vec::new(),
@@ -185,6 +192,7 @@ impl Hand {
                     keyspace.ghost.note(place.position, *heat, wish.policy.count(keyspace));
                 }
             }
+            self.regrets.absorb(&mut keyspace.ghost.regrets);
             visit.evicted = victims.len();
             keyspace.table.compact(self.at, DEAD_PART);
         }
@@ -221,7 +229,7 @@ impl Hand {
             }
             if may_go {
                 let coldness = match wish.policy.order {
-                    Order::Use => heat.coldness() * weight(size as f32 * keys_per_byte, is_fresh),
+                    Order::Use => heat.coldness(self.pace) * weight(size as f32 * keys_per_byte, is_fresh),
                     Order::Chance => self.random.random(),
                     Order::Deadline => {
                         let left_ms = entry.deadline_ms().unwrap_or(u64::MAX).saturating_sub(wish.now_ms);

@@ -20,10 +20,10 @@ const AGES: [u16; 1 << STEP_BITS] = [
 const RETURN_USES: u8 = 3;
 /// Each use lets a key stay for so many more lifetimes of one that was never used.
 const LIVES_PER_USE: f32 = 4.5;
-/// From this age on a key that was never used cools ever faster: so a scan pushes out itself.
+/// From this age on a key that was never used cools ever faster, so a scan pushes out itself: in the shortest `trial`.
 const TRIAL_ROUNDS: f32 = 1.25;
 
-/// Of each heat.
+/// Of each heat: its age over what its uses have earned.
 static COLDNESS: [f32; 1 << u8::BITS] = {
     let (mut all, mut heat) = ([0.0; _], 0);
     while heat < all.len() {
@@ -101,19 +101,17 @@ impl Heat {
         Self(self.0 + u8::from(is_due))
     }
 
-    /// Its age over what its uses have earned: the higher, the sooner it goes. Of a key that the hand has passed.
+    /// The higher, the sooner it goes. Of a key that the hand has passed; unused ones age at the `pace` of their trial.
     #[inline]
-    pub(super) fn coldness(self) -> f32 {
-        COLDNESS[usize::from(self.0)]
+    pub(super) fn coldness(self, pace: f32) -> f32 {
+        let coldness = COLDNESS[usize::from(self.0)];
+        let age = coldness * pace;
+        if self.uses() == 0 { age * (age * TRIAL_ROUNDS.recip()).max(1.0) } else { coldness }
     }
 
     const fn reckon_coldness(self) -> f32 {
         // The last use was somewhere in its round.
-        let age = AGES[self.step()] as f32 - 0.5;
-        match self.uses() {
-            0 => age * (age / TRIAL_ROUNDS).max(1.0),
-            uses => age / (1.0 + LIVES_PER_USE * uses as f32),
-        }
+        (AGES[self.step()] as f32 - 0.5) / (1.0 + LIVES_PER_USE * self.uses() as f32)
     }
 }
 
@@ -139,7 +137,8 @@ mod tests {
     fn a_use_warms_and_a_round_without_one_does_not() {
         for heat in (0..=u8::MAX).map(Heat).filter(|heat| heat.step() > 0) {
             let [used, unused] = [true, false].map(|was_used| heat.passed(was_used, 0));
-            assert!(used.coldness() <= heat.coldness() && heat.coldness() <= unused.coldness());
+            assert!(used.coldness(1.0) <= heat.coldness(1.0));
+            assert!([1.0, 0.125].iter().all(|&pace| heat.coldness(pace) <= unused.coldness(pace)));
             assert_eq!(used.uses(), USES_MAX.min(heat.uses() + 1));
         }
     }

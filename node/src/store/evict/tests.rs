@@ -62,15 +62,21 @@ impl Cache {
         self.keys += usize::from(is_new);
     }
 
+    /// Reads a key; whether it is there.
+    fn has(&mut self, number: u64) -> bool {
+        let (key, now_ms) = (number.to_le_bytes(), self.wish.now_ms);
+        let keyspace = self.keyspace(&key);
+        keyspace.read(keyspace.place(&key), now_ms, &mut Effects::new(false)).is_some()
+    }
+
     /// Reads keys, and writes those that are missing; how many were there.
     fn ask(&mut self, numbers: Range<u64>) -> usize {
-        let (mut hits, now_ms) = (0, self.wish.now_ms);
+        let mut hits = 0;
         for number in numbers {
-            let key = number.to_le_bytes();
-            let keyspace = self.keyspace(&key);
-            match keyspace.read(keyspace.place(&key), now_ms, &mut Effects::new(false)) {
-                Some(_) => hits += 1,
-                None => self.put(number, 10, None),
+            if self.has(number) {
+                hits += 1;
+            } else {
+                self.put(number, 10, None);
             }
         }
         hits
@@ -188,6 +194,25 @@ fn a_hot_set_that_moves_is_followed() {
                 .collect();
             assert!(hits[3] > 750 && hits[6] > 1400, "{hits:?}");
         }
+    }
+}
+
+#[test]
+fn keys_that_are_first_read_long_after_they_were_written_stay_and_afterwards_a_scan_is_kept_out_again() {
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        let mut read_late = |number: u64| {
+            cache.put(number + 600, 10, None);
+            cache.has(number)
+        };
+        let hits: Vec<_> = (0..10)
+            .map(|turn| (turn * 2000..(turn + 1) * 2000).filter(|&it| read_late(it)).count())
+            .collect();
+        assert!(hits[5..].iter().sum::<usize>() > 9500, "{hits:?}");
+        cache.ask(100_000..120_000);
+        (0..2).for_each(|_| _ = cache.ask(50_000..51_000));
+        cache.ask(120_000..126_000);
+        let kept = cache.held(50_000..51_000);
+        assert!(kept > 700, "{kept} of 1000");
     }
 }
 
