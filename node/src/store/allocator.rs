@@ -12,6 +12,7 @@
 //! Where the system has no addresses for the last two, mimalloc gives all.
 
 mod extents;
+mod leaving;
 mod pager;
 mod pool;
 mod region;
@@ -23,7 +24,9 @@ use std::alloc::{GlobalAlloc, Layout};
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t, mi_option_use_numa_nodes};
 use mimalloc::MiMalloc;
 
+pub(super) use self::leaving::Leaving;
 pub use self::pager::{give_back, give_gaps_back, split_first_pages, start_pager};
+pub(super) use self::pool::{begin_leaving, left_of, slab_at};
 use self::slabs::Class;
 pub(super) use self::slabs::SLAB_BYTES;
 pub use self::space::keep_within;
@@ -185,6 +188,13 @@ fn next_step(bytes: usize) -> usize {
 #[must_use]
 pub fn long_bytes() -> u64 {
     space::taken() as u64
+}
+
+/// The part of resident memory that is known without asking the system, about: long allocations, and the slabs of the pool
+/// with their gaps. Bytes.
+#[must_use]
+pub fn known_bytes() -> u64 {
+    (space::taken() + pool::open_bytes()) as u64
 }
 
 /// What is kept free for long allocations, and may be resident, bytes.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use korum_protocol::map::{PartitionId, Row};
 
 pub use self::mover::{Mover, Scattered};
-use super::allocator;
+use super::allocator::{self, SLAB_BYTES};
 use super::limit::again::Again;
 use super::partition::Partition;
 use super::partitions::Held;
@@ -27,7 +27,8 @@ const LOOKS: usize = 6144;
 /// Far from a limit a step is made in so many pieces: a worker that wakes meanwhile may have to wait for this processor.
 /// New maps and clients wait for one slice of the scheduler at most.
 const PIECES: usize = 6;
-/// Pause behind each step, in which others have the processor, unless memory is short and much is wasted, or a write waits.
+/// Pause behind each step, in which others have the processor, unless memory is short and much is wasted, or a write waits or
+/// soon will.
 const PAUSE: Duration = Duration::from_millis(1);
 /// That much is much, in 1/1024 of the data.
 const WASTE_MUCH: u64 = 96;
@@ -37,25 +38,28 @@ const WASTE_WHILE_MOVING: u64 = 512;
 const WASTE_STEP: u64 = 16;
 /// So was one that has left less than this part of the pages.
 const LEFT_PART: usize = 128;
-/// While waste stays the same, rounds get rarer by what one takes; by this part of it while writes are slowed down for them.
+/// While waste stays the same, rounds get rarer by what one takes; by this part of it while writes are slowed down for them,
+/// or soon will be.
 const HURRY: u32 = 8;
 
 /// Gathers whenever that gives memory back. Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
     allocator::share_gaps();
     let (mut again, mut took) = (Again::new(node.clock().now()), PAUSE);
-    // Buffers come and go: after a round in vain only more waste than that had is news, unless memory is short.
-    let mut in_vain = 0;
+    // Buffers come and go, and gaps are filled again: after a round in vain only more waste than that had is news, unless
+    // memory is short.
+    let (mut in_vain, mut lasting_gaps) = (0, 0);
     loop {
         node.limit.overhead.wasteful().await;
         let (waste, began) = (node.limit.overhead.waste(), node.clock().now());
         // Partitions that leave make new gaps, and their streams need the processor.
         let is_early = !node.is_half_full() && waste <= WASTE_WHILE_MOVING && has_moves(&node);
-        let seen = if node.is_half_full() { waste } else { waste.max(in_vain) };
-        let rest = if node.limit.ration.is_on() { took / HURRY } else { took };
+        let is_short = node.is_nearly_swollen();
+        let seen = if is_short { waste } else { waste.max(in_vain) };
+        let rest = if node.limit.ration.is_on() || is_short && in_vain == 0 { took / HURRY } else { took };
         if !is_early && again.is_due(began, seen, WASTE_STEP, rest) {
             node.limit.note_gathering(true);
-            in_vain = if round(&node).await { 0 } else { seen };
+            in_vain = if round(&node, &mut lasting_gaps).await { 0 } else { seen };
             node.limit.note_gathering(false);
             took = PAUSE.max(node.clock().now().since(began));
         }
@@ -69,18 +73,28 @@ fn has_moves(node: &Node) -> bool {
     view.exceptions().any(|(_, row)| is_mine(row) && is_moving(&view, row))
 }
 
-/// Goes through everything twice, to count and to move; false if that was in vain.
-async fn round(node: &Node) -> bool {
-    let (mut mover, waste) = (Mover::default(), node.limit.overhead.waste());
+/// Goes through everything to leave slabs and to count; false if that was in vain. Pages of mimalloc take a second walk, for
+/// which they need clearly more gaps than those that were `lasting` behind one in vain, bytes.
+async fn round(node: &Node, lasting: &mut u64) -> bool {
+    let (leaving, waste) = (allocator::begin_leaving(), node.limit.overhead.waste());
+    let mut mover = Mover::out_of(leaving.clone());
     walk(node, &mut mover).await;
-    let pages = mover.pages().count();
-    node.limit.overhead.note_gaps(mover.gaps(), node.store().counted_bytes(), waste);
-    mover.begin_moving();
-    walk(node, &mut mover).await;
+    let (slabs_left, pages) = (allocator::left_of(&leaving), mover.pages().count());
+    node.limit.overhead.note_gaps(leaving.gaps + mover.gaps(), node.store().counted_bytes(), waste);
+    let worth = (leaving.used + pages).div_ceil(LEFT_PART);
+    let (gaps, mut pages_left) = (mover.thin_gaps(), 0);
+    *lasting = gaps.min(*lasting);
+    if gaps - *lasting >= (worth * SLAB_BYTES) as u64 {
+        allocator::give_back();
+        mover.begin_moving();
+        walk(node, &mut mover).await;
+        pages_left = pages.saturating_sub(mover.pages().count());
+        *lasting = if pages_left < worth { mover.thin_gaps() } else { 0 };
+    }
     // What was left belongs to the threads that had asked for it.
     node.executor().on_each(allocator::tidy);
     allocator::give_gaps_back();
-    mover.pages().count() <= pages - pages.div_ceil(LEFT_PART)
+    slabs_left + pages_left >= worth
 }
 
 async fn walk(node: &Node, mover: &mut Mover) {
@@ -91,6 +105,7 @@ async fn walk(node: &Node, mover: &mut Mover) {
             mover.refresh(if is_calm { LOOKS / PIECES } else { LOOKS });
             pieces += 1;
             if node.limit.is_awaited()
+                || node.is_nearly_swollen()
                 || node.limit.ration.is_on()
                 || !is_calm && node.limit.overhead.waste() > WASTE_MUCH
             {

@@ -253,6 +253,13 @@ impl Node {
         self.limit.ration.is_on() || self.limit.swell.is_patient(|| self.clock().now())
     }
 
+    /// Is so much resident that long values will soon have to wait?
+    #[must_use]
+    pub fn is_nearly_swollen(&self) -> bool {
+        let limit = self.live.maxmemory();
+        limit > 0 && self.limit.swell.is_near(limit)
+    }
+
     /// Has a write waited for memory that is not there yet?
     #[must_use]
     pub fn puts_writes_off(&self) -> bool {
@@ -340,6 +347,9 @@ impl Node {
             return room;
         }
         if !is_short && self.limit.swell.holds_up(bytes, resident, limit, || self.clock().now()) {
+            if self.limit.swell.is_look_due() {
+                self.limit.here.ask();
+            }
             return Room::Later;
         }
         self.limit.here.let_in(self, policy, bytes, excess.is_some());
@@ -367,7 +377,7 @@ impl Node {
     /// Makes room wherever there is need: one bounded step.
     fn make_room(&self) -> Pace {
         // Evicting short entries leaves more resident than before, until their gaps are closed.
-        if self.limit.is_awaited() && self.limit.is_gathering.load(Relaxed) {
+        if (self.limit.is_awaited() || self.limit.swell.is_felt()) && self.limit.is_gathering.load(Relaxed) {
             return Pace::Wait;
         }
         let policy = self.policy();
@@ -400,7 +410,8 @@ pub async fn run(node: Arc<Node>) {
                 Pace::Wait => tokio::time::sleep(ROUND).await,
                 Pace::Done => drop(tokio::time::timeout(rest.max(ROUND), node.limit.here.asked()).await),
             }
-            if node.clock().now().since(looked) >= pause || node.limit.ration.is_look_due() {
+            let is_due = node.limit.ration.is_look_due() || node.limit.swell.is_look_due();
+            if is_due || node.clock().now().since(looked) >= pause {
                 break;
             }
         }

@@ -38,6 +38,21 @@ fn a_script_among_values_that_are_gone_keeps_little_of_their_room() {
     wait::so("less than a third is left", || resident_bytes(cluster.pid(0)) < empty + FILLED_BYTES / 3);
 }
 
+#[test]
+fn slabs_that_have_all_lost_a_little_are_moved_together() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory", "256mb", "--threads", "1"]);
+    let (mut client, value) = (cluster.client(0), "v".repeat(1000));
+    let tens = 2 * FILLED_BYTES as usize / (10 * value.len());
+    let lines = Vec::from_iter((0..10).map(|digit| format!("SET #{digit} {value}")));
+    repeat(&mut client, &Vec::from_iter(lines.iter().map(String::as_str)), 0..tens);
+    let full = resident_bytes(cluster.pid(0));
+    repeat(&mut client, &["DEL #0"], 0..tens);
+    wait::so("two thirds of that are given back", || {
+        resident_bytes(cluster.pid(0)) < full - 2 * FILLED_BYTES / 15
+    });
+}
+
 /// Fills a node by these lines, and deletes nine tenths of the keys with these names.
 fn thin_out(lines: &[&str], names: &[&str]) {
     let _alone = alone();

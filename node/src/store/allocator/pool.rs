@@ -8,9 +8,11 @@
 
 use std::cell::RefCell;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use rustix::mm::Advice;
 
+use super::leaving::{Leaving, Survey};
 use super::pager;
 use super::region::Region;
 use super::slabs::{CLASSES, Class, SLAB_BYTES, Slab, Slabs};
@@ -27,9 +29,13 @@ const KEPT_PART: usize = 512;
 const KEPT_MIN: usize = 4;
 /// Slabs that the system is given before others go first: a third of a millisecond of work.
 const GIVEN_MAX: usize = 32;
+/// Slabs that are looked at under the lock at once: a microsecond.
+const SURVEYED_MAX: usize = 256;
 
 static REGION: Region<Slab, SLAB_BYTES> = Region::new(POOL_BYTES_MIN, Advice::LinuxHugepage);
 static SLABS: Mutex<Slabs<'static>> = Mutex::new(Slabs::new());
+/// Slabs that are used or empty; written under the lock.
+static OPEN: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static STOCKS: RefCell<[Stock; CLASSES]> = const { RefCell::new([const { Stock { len: 0, blocks: [0; _] } }; _]) };
@@ -94,6 +100,39 @@ pub fn holds(place: *const u8) -> bool {
     REGION.holds(place)
 }
 
+/// The number of the slab at this address, if that is in the pool.
+#[inline]
+pub fn slab_at(place: *const u8) -> Option<usize> {
+    holds(place).then(|| REGION.offset_of(place) / SLAB_BYTES)
+}
+
+/// Chooses the slabs that are to be left. From now on they get new blocks only when no others of their size have gaps.
+pub fn begin_leaving() -> Leaving {
+    let (begun, mut survey) = (lock(&SLABS).begun(), Survey::new());
+    // Nothing may be allocated under the lock.
+    let mut thin = Vec::with_capacity(SURVEYED_MAX);
+    for first in (0..begun).step_by(SURVEYED_MAX) {
+        let slabs = lock(&SLABS);
+        thin.extend((first..begun.min(first + SURVEYED_MAX)).filter_map(|number| slabs.thin(number)));
+        drop(slabs);
+        thin.drain(..).for_each(|slab| survey.note(slab));
+    }
+    let used = lock(&SLABS).used();
+    let leaving = survey.choose(used, begun);
+    leaving.slabs().for_each(|number| lock(&SLABS).defer(number));
+    leaving
+}
+
+/// How many of them have no gaps any more: they got empty, or were needed again.
+pub fn left_of(leaving: &Leaving) -> usize {
+    leaving.slabs().filter(|&number| lock(&SLABS).thin(number).is_none()).count()
+}
+
+/// Bytes of the slabs that may have memory.
+pub fn open_bytes() -> usize {
+    OPEN.load(Relaxed) * SLAB_BYTES
+}
+
 /// A block, or none: then others have to give some memory.
 pub fn take(class: Class) -> Option<*mut u8> {
     if !exists() {
@@ -139,7 +178,10 @@ pub fn give_back(is_pressing: impl Fn() -> bool) {
         // SAFETY: no block of these slabs is taken, and they stand in no list. Those that it refuses are used like others.
         unsafe { REGION.forget(spared.start * SLAB_BYTES..spared.end * SLAB_BYTES) };
         given += spared.len();
-        lock(&SLABS).restore(spared);
+        let mut slabs = lock(&SLABS);
+        slabs.restore(spared);
+        count_open(&slabs);
+        drop(slabs);
         if given >= GIVEN_MAX && !is_pressing() {
             given = 0;
             pause_in_freeing();
@@ -176,11 +218,17 @@ fn with_stocks<R>(work: impl FnOnce(&mut [Stock; CLASSES]) -> R) -> Option<R> {
 
 #[expect(unsafe_code, reason = "asking the system for memory has no safe face")]
 fn take_from(slabs: &mut Slabs<'static>, class: Class) -> Option<usize> {
-    slabs.take(class).or_else(|| {
+    let block = slabs.take(class).or_else(|| {
         // SAFETY: zeros are a slab, and only `slabs` has the records, whose place these take.
         slabs.grow(unsafe { REGION.grow(slabs.begun() + 1) }?);
         slabs.take(class)
-    })
+    });
+    count_open(slabs);
+    block
+}
+
+fn count_open(slabs: &Slabs<'_>) {
+    OPEN.store(slabs.used() + slabs.empty(), Relaxed);
 }
 
 #[cfg(test)]

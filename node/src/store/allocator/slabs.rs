@@ -10,7 +10,7 @@
 //! spared ◀──── empty
 //! ```
 //! A slab has blocks of one size until it is empty. The one that was full last is filled first: so single gaps close at
-//! once, and slabs that have been thinning out for long get empty.
+//! once, and slabs that have been thinning out for long get empty. Those that are to be left are filled last.
 
 use std::ops::Range;
 
@@ -79,6 +79,15 @@ pub struct Slab {
     is_hollow: bool,
 }
 
+/// A slab that is used, and has gaps.
+#[derive(Clone, Copy, Debug)]
+pub struct Thin {
+    pub number: u32,
+    pub class: Class,
+    /// Blocks.
+    pub free: u8,
+}
+
 /// The free blocks of a slab, taken out for the system to have their memory.
 pub struct Gaps {
     number: usize,
@@ -104,31 +113,40 @@ impl Gaps {
 #[derive(Clone, Copy)]
 struct List {
     first: u32,
+    last: u32,
     len: u32,
 }
 
 impl List {
-    const EMPTY: Self = Self { first: NONE, len: 0 };
+    const EMPTY: Self = Self { first: NONE, last: NONE, len: 0 };
 
     fn first(self) -> Option<usize> {
         (self.len > 0).then_some(self.first as usize)
     }
 
     fn push(&mut self, slabs: &mut [Slab], number: usize) {
-        if let Some(first) = self.first() {
-            slabs[first].before = number as u32;
-        }
-        (slabs[number].before, slabs[number].after) = (NONE, self.first);
-        (self.first, self.len) = (number as u32, self.len + 1);
+        let after = self.first;
+        self.join(slabs, NONE, number as u32);
+        self.join(slabs, number as u32, after);
+        self.len += 1;
+    }
+
+    fn push_last(&mut self, slabs: &mut [Slab], number: usize) {
+        self.join(slabs, self.last, number as u32);
+        self.join(slabs, number as u32, NONE);
+        self.len += 1;
     }
 
     fn remove(&mut self, slabs: &mut [Slab], number: usize) {
         let Slab { before, after, .. } = slabs[number];
-        *slabs.get_mut(before as usize).map_or(&mut self.first, |slab| &mut slab.after) = after;
-        if let Some(slab) = slabs.get_mut(after as usize) {
-            slab.before = before;
-        }
+        self.join(slabs, before, after);
         self.len -= 1;
+    }
+
+    /// Makes neighbours of two slabs, or of one and an end of the list.
+    fn join(&mut self, slabs: &mut [Slab], before: u32, after: u32) {
+        *slabs.get_mut(before as usize).map_or(&mut self.first, |slab| &mut slab.after) = after;
+        *slabs.get_mut(after as usize).map_or(&mut self.last, |slab| &mut slab.before) = before;
     }
 
     fn pop(&mut self, slabs: &mut [Slab]) -> Option<usize> {
@@ -198,6 +216,21 @@ impl<'a> Slabs<'a> {
             class,
             blocks: 1 << ((offset % SLAB_BYTES) as u32 / class.bytes() as u32),
         });
+    }
+
+    /// The slab of a number below [`Self::begun`], if it is used and has gaps.
+    pub fn thin(&self, number: usize) -> Option<Thin> {
+        let (free, class) = (self.all[number].free, Class(self.all[number].class));
+        let is_thin = free != 0 && free != class.all_blocks();
+        is_thin.then(|| Thin { number: number as u32, class, free: free.count_ones() as u8 })
+    }
+
+    /// Its gaps, if it has any, are filled behind all others of their size.
+    pub fn defer(&mut self, number: usize) {
+        if let Some(Thin { class, .. }) = self.thin(number) {
+            self.with_gaps[class.number()].remove(self.all, number);
+            self.with_gaps[class.number()].push_last(self.all, number);
+        }
     }
 
     /// Takes out the gaps of the first of these slabs that is in use, and has large ones that may have memory.

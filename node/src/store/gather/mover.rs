@@ -3,8 +3,8 @@
 //! For: counting what is used of each page, copying each kind of allocation, and going on where it got tired.
 //! Not here: when that is worth while (`gather`); what a value consists of, which each says itself.
 //!
-//! Moving changes nothing but addresses. Nothing has to be known of the allocator but the size of its pages; if that is
-//! another, or other things stand there too, something is moved in vain.
+//! Moving changes nothing but addresses. The pool says which of its slabs are to be left. Of mimalloc nothing has to be known
+//! but the size of its pages; if that is another, or other things stand there too, something is moved in vain.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::take;
@@ -15,17 +15,15 @@ use bytes::Bytes;
 use hashbrown::HashTable;
 use smallvec::{Array, SmallVec};
 
-use crate::store::allocator::{SHORT_BYTES_MAX, SLAB_BYTES, fitting};
+use crate::store::allocator::{Leaving, SHORT_BYTES_MAX, SLAB_BYTES, fitting, slab_at};
 
 /// Bytes that are copied in about the time of a look.
 const LOOK_BYTES: usize = 512;
 /// The same of a name that is searched for among others.
 const SEARCHED_BYTES: usize = 64;
-/// What an allocator can give back or use for other sizes: that much, as a power of two. A slab, or a page of mimalloc.
+/// What mimalloc can give back or use for other sizes: that much, as a power of two.
 const PAGE_BITS: u32 = SLAB_BYTES.ilog2();
-/// A page of which less is used is to be left, bytes. Eviction thins all pages out alike, so nothing is given back until
-/// they have lost the rest: with a quarter that is more than a node may be above its limit. And from there on mimalloc
-/// offers their gaps to all threads.
+/// A page of which less is used is to be left, bytes: from there on mimalloc offers its gaps to all threads.
 const FULL_BYTES: usize = (1 << PAGE_BITS) / 8 * 7;
 /// What an [`Arc`] has in front of its value.
 const COUNTS_BYTES: usize = 2 * size_of::<usize>();
@@ -36,9 +34,11 @@ pub trait Scattered {
     fn gather(&mut self, mover: &mut Mover);
 }
 
-/// Looks at allocations: first to count what is used of each page, then to move them.
+/// Looks at allocations: first to move those of slabs that are left, and to count what is used of each page of mimalloc; then
+/// to move those.
 #[derive(Debug, Default)]
 pub struct Mover {
+    leaving: Leaving,
     /// Bytes that are used of pages, by their numbers.
     used: HashMap<usize, usize, RandomState>,
     errand: Errand,
@@ -69,6 +69,11 @@ struct Stop {
 }
 
 impl Mover {
+    /// One that empties these slabs.
+    pub(super) fn out_of(leaving: Leaving) -> Self {
+        Self { leaving, ..Self::default() }
+    }
+
     /// Gives the clone of a collection blocks and items of its own: what two have in common cannot be moved.
     pub fn separate(clone: &mut impl Scattered) {
         Self { errand: Errand::Separate, left: usize::MAX, ..Self::default() }.visit(Some(clone));
@@ -125,6 +130,11 @@ impl Mover {
         self.pages().map(|used| (1_u64 << PAGE_BITS).saturating_sub(used as u64)).sum()
     }
 
+    /// The same of those that it would leave.
+    pub(super) fn thin_gaps(&self) -> u64 {
+        self.pages().filter(|&used| used < FULL_BYTES).map(|used| (1 << PAGE_BITS) - used as u64).sum()
+    }
+
     /// Looks at the allocation of an owner, which has so many bytes, and has it copied if its page is to be left.
     /// Any `place` in it tells that page: a short allocation lies in one.
     fn look<T, P: ?Sized>(
@@ -140,9 +150,16 @@ impl Mover {
         {
             return;
         }
+        self.left = self.left.saturating_sub(1);
+        if let Some(slab) = slab_at(place(owner).cast()) {
+            if self.empties(slab) {
+                *owner = copy(owner);
+                self.left = self.left.saturating_sub(bytes / LOOK_BYTES);
+            }
+            return;
+        }
         let (bytes, page) = (fitting(bytes), |owner: &T| place(owner).addr() >> PAGE_BITS);
         let used = self.used.entry(page(owner)).or_default();
-        self.left = self.left.saturating_sub(1);
         if self.errand == Errand::Count {
             *used += bytes;
         } else if *used < FULL_BYTES {
@@ -151,6 +168,11 @@ impl Mover {
             *self.used.entry(page(owner)).or_default() += bytes;
             self.left = self.left.saturating_sub(bytes / LOOK_BYTES);
         }
+    }
+
+    #[inline]
+    fn empties(&self, slab: usize) -> bool {
+        self.errand == Errand::Count && self.leaving.has(slab)
     }
 
     /// Moves the items of a row; here and below, not what they hold elsewhere.
@@ -212,7 +234,8 @@ impl Mover {
 
     /// For one of those others: `find` gives the name as its owner has it.
     pub fn same_name<'a>(&mut self, name: &mut Arc<[u8]>, find: impl FnOnce(&[u8]) -> Option<&'a Arc<[u8]>>) {
-        if self.errand == Errand::Move
+        let is_leaving = || slab_at(Arc::as_ptr(name).cast()).is_some_and(|slab| self.empties(slab));
+        if (self.errand == Errand::Move || is_leaving())
             && name.len() < SHORT_BYTES_MAX
             && let Some(found) = find(name)
         {

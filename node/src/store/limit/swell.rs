@@ -2,13 +2,14 @@
 //!
 //! For: long values that come behind many short ones. What short ones leave when they go is scattered, and takes some
 //! hundredths of a second to be given back (`gather`); long ones could be written far above the limit meanwhile.
+//! Evicting a megabyte of short entries may open five of slabs before the next look, so these count as they are opened.
 //! Not here: what is used, and room for that (`limit`, `here`).
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::env::Tick;
-use crate::store::allocator::long_bytes;
+use crate::store::allocator::known_bytes;
 
 /// By this part of the limit more may be resident.
 const OVER_PART: u64 = 24;
@@ -22,8 +23,11 @@ const EXCUSE: Duration = Duration::from_secs(10);
 /// What is resident now, as far as that is known.
 #[derive(Default)]
 pub(super) struct Swell {
-    /// At the last look, beside long allocations, bytes.
-    rest: AtomicU64,
+    /// At the last look, beside [what is known](known_bytes) at any time, bytes. Below 0 where slabs have less memory
+    /// than they count for.
+    rest: AtomicI64,
+    /// When that was.
+    looked: AtomicU64,
     /// Since when it is too much; 0 if it is not.
     since: AtomicU64,
     /// The longest write that has waited since then, bytes.
@@ -35,7 +39,8 @@ pub(super) struct Swell {
 impl Swell {
     /// So many bytes are resident, or reserved for buffers.
     pub(super) fn note(&self, resident: u64, limit: u64, now: Tick) {
-        self.rest.store(resident.saturating_sub(long_bytes()), Relaxed);
+        self.rest.store(resident.cast_signed().saturating_sub_unsigned(known_bytes()), Relaxed);
+        self.looked.store(now.0, Relaxed);
         if now.since(Tick(self.since.load(Relaxed))) >= 2 * PATIENCE {
             // It was let in by now, though there may never be room for it.
             self.longest.store(0, Relaxed);
@@ -49,14 +54,23 @@ impl Swell {
     /// So much more may be resident, bytes.
     pub(super) fn spare(&self, limit: u64) -> u64 {
         let excused = if self.in_vain.load(Relaxed) == 0 { 0 } else { OVER_EXCUSED };
-        limit
-            .saturating_add(excused.max(limit / OVER_PART))
-            .saturating_sub(self.rest.load(Relaxed) + long_bytes())
+        let resident = self.rest.load(Relaxed).saturating_add_unsigned(known_bytes());
+        limit.saturating_add(excused.max(limit / OVER_PART)).saturating_sub(resident.max(0).cast_unsigned())
+    }
+
+    /// Is half of what may be resident above the limit taken?
+    pub(super) fn is_near(&self, limit: u64) -> bool {
+        self.spare(limit) < limit / OVER_PART / 2
     }
 
     /// Has a write waited that does not fit yet?
     pub(super) fn is_felt(&self) -> bool {
         self.since.load(Relaxed) != 0
+    }
+
+    /// Have writes begun to wait since the last look? Gaps are closed, and memory is given back, only behind one.
+    pub(super) fn is_look_due(&self) -> bool {
+        self.since.load(Relaxed) > self.looked.load(Relaxed)
     }
 
     /// Do such writes still wait?
@@ -135,6 +149,19 @@ mod tests {
         assert!(!holds_up(0, 2 * PATIENCE) && !holds_up(3, 3 * PATIENCE));
         assert!(holds_up(12, 4 * PATIENCE), "much is");
         assert!(!holds_up(0, 5 * PATIENCE) && holds_up(3, PATIENCE + EXCUSE));
+    }
+
+    #[test]
+    fn the_first_that_waits_asks_for_a_look_and_the_others_do_not() {
+        let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
+        let is_due_behind_write = |after| {
+            assert!(swell.holds_up(1 << 20, 0, limit, || start + after));
+            swell.is_look_due()
+        };
+        swell.note(2 * limit, limit, start);
+        assert!(!swell.is_look_due() && is_due_behind_write(PATIENCE / 4));
+        swell.note(2 * limit, limit, start + PATIENCE / 2);
+        assert!(!is_due_behind_write(PATIENCE));
     }
 
     #[test]

@@ -1,8 +1,12 @@
 //! No byte is given to two, and all come back.
 
 use proptest::prelude::*;
+use rand::SeedableRng;
+use rand::seq::SliceRandom;
 
 use super::*;
+use crate::env::random::Random;
+use crate::store::allocator::leaving::Survey;
 
 fn with_slabs(count: usize, test: impl FnOnce(&mut Slabs<'_>)) {
     let (mut records, mut slabs) = (vec![Slab::default(); count], Slabs::new());
@@ -50,9 +54,34 @@ fn the_gaps_around_what_stays_are_offered_once() {
 
 proptest! {
     #[test]
+    fn leaving_closes_all_gaps_but_those_of_one_slab_and_copies_less_than_it_frees(
+        bytes in TINY_BYTES_MAX + 1..=SHORT_BYTES_MAX,
+        gone_part in 2..40_u64,
+        seed: u64,
+    ) {
+        with_slabs(200, |slabs| {
+            let (class, mut random) = (Class::of(bytes), Random::seed_from_u64(seed));
+            let mut blocks = Vec::from_iter(std::iter::from_fn(|| slabs.take(class)));
+            blocks.shuffle(&mut random);
+            blocks.drain(..blocks.len() / gone_part as usize).for_each(|block| slabs.give(block));
+            let (mut survey, each) = (Survey::new(), SLAB_BYTES / class.bytes());
+            (0..200).filter_map(|number| slabs.thin(number)).for_each(|slab| survey.note(slab));
+            let leaving = survey.choose(slabs.used(), 200);
+            leaving.slabs().for_each(|number| slabs.defer(number));
+            let moved = Vec::from_iter(blocks.iter().filter(|&block| leaving.has(block / SLAB_BYTES)));
+            for &&block in &moved {
+                slabs.take(class).expect("there are gaps");
+                slabs.give(block);
+            }
+            assert_eq!(slabs.used(), blocks.len().div_ceil(each));
+            assert!(moved.len() <= (leaving.used - slabs.used()) * each);
+        });
+    }
+
+    #[test]
     fn nothing_is_given_out_twice_and_all_comes_back(
         sizes in prop::collection::vec(TINY_BYTES_MAX + 1..=SHORT_BYTES_MAX, 1..5),
-        steps in prop::collection::vec((0..8_u8, 1..40_usize, any::<usize>()), 0..100),
+        steps in prop::collection::vec((0..9_u8, 1..40_usize, any::<usize>()), 0..100),
     ) {
         with_slabs(12, |slabs| {
             let (mut taken, mut spared, mut gaps) = (Vec::<Range<usize>>::new(), Vec::new(), Vec::new());
@@ -64,6 +93,7 @@ proptest! {
                     4 => spared.extend(slabs.spare(count % 5)),
                     5 => gaps.extend(slabs.take_gaps(&mut (0..12))),
                     6 => gaps.drain(..).for_each(|gaps| slabs.give_gaps(gaps)),
+                    7 => (lot % 12..slabs.begun()).step_by(count).for_each(|number| slabs.defer(number)),
                     _ => spared.drain(..).for_each(|run| slabs.restore(run)),
                 }
                 let mut all = taken.clone();
