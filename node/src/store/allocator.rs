@@ -26,7 +26,7 @@ use mimalloc::MiMalloc;
 
 pub(super) use self::leaving::Leaving;
 pub use self::pager::{give_back, give_gaps_back, split_first_pages, start_pager};
-pub(super) use self::pool::{begin_leaving, left_of, slab_at};
+pub(super) use self::pool::{begin_leaving, count_emptied, slab_at};
 use self::slabs::Class;
 pub(super) use self::slabs::SLAB_BYTES;
 pub use self::space::keep_within;

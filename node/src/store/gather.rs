@@ -38,6 +38,8 @@ const WASTE_WHILE_MOVING: u64 = 512;
 const WASTE_STEP: u64 = 16;
 /// So was one that has left less than this part of the pages.
 const LEFT_PART: usize = 128;
+/// Gaps that a walk could not close count less by this part in each round: what was in its way may be gone.
+const LASTING_FADES: u64 = 8;
 /// While waste stays the same, rounds get rarer by what one takes; by this part of it while writes are slowed down for them,
 /// or soon will be.
 const HURRY: u32 = 8;
@@ -46,17 +48,16 @@ const HURRY: u32 = 8;
 pub async fn run(node: Arc<Node>) {
     allocator::share_gaps();
     let (mut again, mut took) = (Again::new(node.clock().now()), PAUSE);
-    // Buffers come and go, and gaps are filled again: after a round in vain only more waste than that had is news, unless
-    // memory is short.
+    // Buffers come and go: after a round in vain only more waste than that had is news, unless memory is short.
     let (mut in_vain, mut lasting_gaps) = (0, 0);
     loop {
         node.limit.overhead.wasteful().await;
         let (waste, began) = (node.limit.overhead.waste(), node.clock().now());
         // Partitions that leave make new gaps, and their streams need the processor.
         let is_early = !node.is_half_full() && waste <= WASTE_WHILE_MOVING && has_moves(&node);
-        let is_short = node.is_nearly_swollen();
-        let seen = if is_short { waste } else { waste.max(in_vain) };
-        let rest = if node.limit.ration.is_on() || is_short && in_vain == 0 { took / HURRY } else { took };
+        let seen = if node.is_half_full() { waste } else { waste.max(in_vain) };
+        let hurries = node.limit.ration.is_on() || node.is_nearly_swollen() && in_vain == 0;
+        let rest = if hurries { took / HURRY } else { took };
         if !is_early && again.is_due(began, seen, WASTE_STEP, rest) {
             node.limit.note_gathering(true);
             in_vain = if round(&node, &mut lasting_gaps).await { 0 } else { seen };
@@ -79,11 +80,11 @@ async fn round(node: &Node, lasting: &mut u64) -> bool {
     let (leaving, waste) = (allocator::begin_leaving(), node.limit.overhead.waste());
     let mut mover = Mover::out_of(leaving.clone());
     walk(node, &mut mover).await;
-    let (slabs_left, pages) = (allocator::left_of(&leaving), mover.pages().count());
+    let (slabs_left, pages) = (allocator::count_emptied(&leaving), mover.pages().count());
     node.limit.overhead.note_gaps(leaving.gaps + mover.gaps(), node.store().counted_bytes(), waste);
     let worth = (leaving.used + pages).div_ceil(LEFT_PART);
     let (gaps, mut pages_left) = (mover.thin_gaps(), 0);
-    *lasting = gaps.min(*lasting);
+    *lasting = gaps.min(*lasting - *lasting / LASTING_FADES);
     if gaps - *lasting >= (worth * SLAB_BYTES) as u64 {
         allocator::give_back();
         mover.begin_moving();

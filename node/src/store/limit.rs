@@ -256,8 +256,7 @@ impl Node {
     /// Is so much resident that long values will soon have to wait?
     #[must_use]
     pub fn is_nearly_swollen(&self) -> bool {
-        let limit = self.live.maxmemory();
-        limit > 0 && self.limit.swell.is_near(limit)
+        self.may_evict() && self.limit.swell.is_near(self.live.maxmemory())
     }
 
     /// Has a write waited for memory that is not there yet?
@@ -377,11 +376,13 @@ impl Node {
     /// Makes room wherever there is need: one bounded step.
     fn make_room(&self) -> Pace {
         // Evicting short entries leaves more resident than before, until their gaps are closed.
-        if (self.limit.is_awaited() || self.limit.swell.is_felt()) && self.limit.is_gathering.load(Relaxed) {
+        let is_gathering = self.limit.is_gathering.load(Relaxed);
+        if is_gathering && self.limit.is_awaited() {
             return Pace::Wait;
         }
-        let policy = self.policy();
-        let pace = self.limit.here.make_room(self, policy);
+        let (policy, rests) =
+            (self.policy(), is_gathering && self.limit.swell.is_patient(|| self.clock().now()));
+        let pace = if rests { Pace::Wait } else { self.limit.here.make_room(self, policy) };
         policy.map_or(pace, |policy| pace.max(self.limit.peers.make_room(self, policy)))
     }
 

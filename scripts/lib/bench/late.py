@@ -1,7 +1,8 @@
 """Does a full cache keep what is first read long after it was written, as the result of a job or a one-time password is?
 
-Each such key is written, and read once when a share of all the keys that the server holds has been written behind it.
-Between them come requests of an ordinary cache: keys of a skewed choice, written if they are missing. Both under allkeys-lru.
+Each such key is written, and read once when so many more of its kind have been written that their values take a share of
+the limit: the lag. Between them come requests of an ordinary cache, which write about as much again: keys of a skewed choice,
+written if they are missing. Both servers have allkeys-lru.
 """
 
 import collections
@@ -21,7 +22,7 @@ UNCOUNTED, COUNTED = 2, 1  # so many times the keys that fit are written
 def add_arguments(parser):
     parser.add_argument("--limit", type=int, default=128, help="maxmemory, MiB")
     parser.add_argument("--size", type=int, default=2000, help="bytes of a value")
-    parser.add_argument("--lags", type=float, nargs="+", default=[5, 15, 25], help="per cent of the keys that fit")
+    parser.add_argument("--lags", type=float, nargs="+", default=[5, 15, 25], help="per cent of the limit")
     parser.add_argument("--rounds", type=int, default=1, help="medians are shown")
 
 

@@ -11,6 +11,8 @@ const FILLED_BYTES: u64 = 64 << 20;
 fn streams_their_groups_and_deadlines_of_fields_are_moved_together() {
     let fields = |value: &str| String::from_iter((0..40).map(|field| format!(" field{field}{value}")));
     thin_out(&["XADD # * a b", "XGROUP CREATE # g 0", "XREADGROUP GROUP g c STREAMS # >"], &["#"]);
+    let long = format!("XREADGROUP GROUP g {} STREAMS # >", "c".repeat(2000));
+    thin_out(&["XADD # * a b", "XGROUP CREATE # g 0", &long], &["#"]);
     thin_out(
         &[&format!("HSET #{}", fields(" v")), &format!("HEXPIRE # 1000 FIELDS 40{}", fields(""))],
         &["#"],

@@ -29,7 +29,7 @@ const KEPT_PART: usize = 512;
 const KEPT_MIN: usize = 4;
 /// Slabs that the system is given before others go first: a third of a millisecond of work.
 const GIVEN_MAX: usize = 32;
-/// Slabs that are looked at under the lock at once: a microsecond.
+/// Slabs that are looked at under the lock at once: some microseconds.
 const SURVEYED_MAX: usize = 256;
 
 static REGION: Region<Slab, SLAB_BYTES> = Region::new(POOL_BYTES_MIN, Advice::LinuxHugepage);
@@ -119,13 +119,24 @@ pub fn begin_leaving() -> Leaving {
     }
     let used = lock(&SLABS).used();
     let leaving = survey.choose(used, begun);
-    leaving.slabs().for_each(|number| lock(&SLABS).defer(number));
+    each_under_lock(&leaving, Slabs::defer);
     leaving
 }
 
-/// How many of them have no gaps any more: they got empty, or were needed again.
-pub fn left_of(leaving: &Leaving) -> usize {
-    leaving.slabs().filter(|&number| lock(&SLABS).thin(number).is_none()).count()
+/// How many of them have got empty.
+pub fn count_emptied(leaving: &Leaving) -> usize {
+    let mut count = 0;
+    each_under_lock(leaving, |slabs, number| count += usize::from(slabs.is_unused(number)));
+    count
+}
+
+fn each_under_lock(leaving: &Leaving, mut work: impl FnMut(&mut Slabs<'static>, usize)) {
+    let mut numbers = leaving.slabs().peekable();
+    while numbers.peek().is_some() {
+        let portion: [_; SURVEYED_MAX] = std::array::from_fn(|_| numbers.next());
+        let mut slabs = lock(&SLABS);
+        portion.into_iter().flatten().for_each(|number| work(&mut slabs, number));
+    }
 }
 
 /// Bytes of the slabs that may have memory.

@@ -17,7 +17,7 @@ use std::ops::Range;
 use super::{SHORT_BYTES_MAX, TINY_BYTES_MAX};
 use crate::store::near::LINE_BYTES;
 
-/// Bytes of a slab: those of a page of mimalloc, so that both are the same to `gather`.
+/// Bytes of a slab: those of a page of mimalloc, so that `gather` counts both alike.
 pub const SLAB_BYTES: usize = 64 << 10;
 /// All numbers of classes are below this; not each is one.
 pub const CLASSES: usize = SHORT_BYTES_MAX / LINE_BYTES + 1;
@@ -211,11 +211,7 @@ impl<'a> Slabs<'a> {
         let slab = &mut self.all[number];
         slab.is_hollow = false;
         let class = Class(slab.class);
-        self.give_gaps(Gaps {
-            number,
-            class,
-            blocks: 1 << ((offset % SLAB_BYTES) as u32 / class.bytes() as u32),
-        });
+        self.free(Gaps { number, class, blocks: 1 << ((offset % SLAB_BYTES) as u32 / class.bytes() as u32) });
     }
 
     /// The slab of a number below [`Self::begun`], if it is used and has gaps.
@@ -223,6 +219,11 @@ impl<'a> Slabs<'a> {
         let (free, class) = (self.all[number].free, Class(self.all[number].class));
         let is_thin = free != 0 && free != class.all_blocks();
         is_thin.then(|| Thin { number: number as u32, class, free: free.count_ones() as u8 })
+    }
+
+    /// Has the slab of such a number no block that is taken?
+    pub fn is_unused(&self, number: usize) -> bool {
+        self.all[number].free == Class(self.all[number].class).all_blocks()
     }
 
     /// Its gaps, if it has any, are filled behind all others of their size.
@@ -247,9 +248,15 @@ impl<'a> Slabs<'a> {
         Some(gaps)
     }
 
-    /// They can be used again.
+    /// They can be used again; behind all others, since they have no memory.
+    pub fn give_gaps(&mut self, gaps: Gaps) {
+        let number = gaps.number;
+        self.free(gaps);
+        self.defer(number);
+    }
+
     #[inline]
-    pub fn give_gaps(&mut self, Gaps { number, class, blocks }: Gaps) {
+    fn free(&mut self, Gaps { number, class, blocks }: Gaps) {
         let before = self.all[number].free;
         if before & blocks != 0 {
             // Freed twice. A panic would allocate, under the lock of the pool.

@@ -46,7 +46,7 @@ pub struct Mover {
     left: usize,
     /// The loops in which it got tired, the outermost last. It sees nothing on its way out of them, and back in.
     trail: Vec<Stop>,
-    is_leaving: bool,
+    is_tired: bool,
     /// Loops that were met so far in the present item.
     loops: usize,
 }
@@ -54,8 +54,10 @@ pub struct Mover {
 /// What a mover does with what it is shown.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Errand {
+    /// Empties slabs, and counts pages.
     #[default]
-    Count,
+    Survey,
+    /// Empties pages.
     Move,
     Separate,
 }
@@ -82,25 +84,25 @@ impl Mover {
     /// Goes through something, from where it got tired; true if it has come to the end. What has changed meanwhile may be
     /// left out, or seen twice.
     pub(super) fn visit(&mut self, whole: Option<&mut impl Scattered>) -> bool {
-        (self.is_leaving, self.loops) = (false, 0);
+        (self.is_tired, self.loops) = (false, 0);
         self.each(whole, Scattered::gather);
-        !self.is_leaving
+        !self.is_tired
     }
 
     /// A loop in which it may get tired, for any number of items. Skipping them has to take no time.
     pub fn each<T>(&mut self, items: impl IntoIterator<Item = T>, mut gather: impl FnMut(T, &mut Self)) {
         let number = self.loops;
         self.loops += 1;
-        if self.is_leaving || self.trail.last().is_some_and(|stop| stop.number > number) {
+        if self.is_tired || self.trail.last().is_some_and(|stop| stop.number > number) {
             return;
         }
         let from = self.trail.pop().map_or(0, |stop| stop.item);
         for (item, found) in items.into_iter().enumerate().skip(from) {
-            (self.is_leaving, self.loops) = (self.left == 0, 0);
-            if !self.is_leaving {
+            (self.is_tired, self.loops) = (self.left == 0, 0);
+            if !self.is_tired {
                 gather(found, self);
             }
-            if self.is_leaving {
+            if self.is_tired {
                 return self.trail.push(Stop { number, item });
             }
             self.trail.clear();
@@ -160,7 +162,7 @@ impl Mover {
         }
         let (bytes, page) = (fitting(bytes), |owner: &T| place(owner).addr() >> PAGE_BITS);
         let used = self.used.entry(page(owner)).or_default();
-        if self.errand == Errand::Count {
+        if self.errand == Errand::Survey {
             *used += bytes;
         } else if *used < FULL_BYTES {
             *used = used.saturating_sub(bytes);
@@ -172,7 +174,7 @@ impl Mover {
 
     #[inline]
     fn empties(&self, slab: usize) -> bool {
-        self.errand == Errand::Count && self.leaving.has(slab)
+        self.errand == Errand::Survey && self.leaving.has(slab)
     }
 
     /// Moves the items of a row; here and below, not what they hold elsewhere.

@@ -30,7 +30,7 @@ const WASTE_MIN_OF_LITTLE: u64 = 256;
 const CONNECTION_BYTES: u64 = 5 << 10;
 /// The most that an allocator is taken to lose, in 1/1024 of the data.
 const LOSS_MAX: u64 = 512;
-/// With so much of it pages have gaps enough to be left (`store::gather`).
+/// With so much of it even the pages of mimalloc have gaps enough to be left (`store::gather`).
 const LOSS_THIN: u64 = 128;
 /// By so much of that at most it rises between two looks. What is not counted and stays for half a second pushes data out
 /// while too much is resident.

@@ -54,13 +54,16 @@ impl Swell {
     /// So much more may be resident, bytes.
     pub(super) fn spare(&self, limit: u64) -> u64 {
         let excused = if self.in_vain.load(Relaxed) == 0 { 0 } else { OVER_EXCUSED };
-        let resident = self.rest.load(Relaxed).saturating_add_unsigned(known_bytes());
-        limit.saturating_add(excused.max(limit / OVER_PART)).saturating_sub(resident.max(0).cast_unsigned())
+        limit.saturating_add(excused.max(limit / OVER_PART)).saturating_sub(self.resident())
     }
 
-    /// Is half of what may be resident above the limit taken?
+    /// Is half of what may usually be resident above the limit taken?
     pub(super) fn is_near(&self, limit: u64) -> bool {
-        self.spare(limit) < limit / OVER_PART / 2
+        self.resident().saturating_sub(limit) > limit / OVER_PART / 2
+    }
+
+    fn resident(&self) -> u64 {
+        self.rest.load(Relaxed).saturating_add_unsigned(known_bytes()).max(0).cast_unsigned()
     }
 
     /// Has a write waited that does not fit yet?

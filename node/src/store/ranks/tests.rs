@@ -70,7 +70,10 @@ fn many_items_make_chunks_and_leave_none_behind() {
     ranks.check();
     assert!(ranks.upwards(0).eq(0..2 * count));
     let clone = ranks.clone();
-    ranks.renumber(ranked(9), 9, |other| other.item < 9);
+    for (old, new) in [(9, u32::MAX), (u32::MAX, 9)] {
+        ranks.renumber(ranked(old), new, |other| other.item < 9);
+        assert!(ranks.upwards(8).take(3).eq([8, new, 10]));
+    }
     for item in 0..2 * count {
         // Now from the front, now from the middle.
         let item = if item % 2 == 0 { item / 2 } else { 2 * count - 1 - item / 2 };
