@@ -161,9 +161,9 @@ class Runs(unittest.TestCase):
         self.assertEqual(told["tables"][0]["rows"][0][1:], [10_000, 2000, 2000, 25, 25, 0, 0, 0])
 
     def test_late(self):
-        _, told = self.script("late", "--limit", 6, "--size", 4000, "--lags", 1, 150)
-        soon, never = (row[1:3] for row in told["tables"][0]["rows"])
-        self.assertTrue(soon[1] > 90 and max(never) < 10, told)
+        _, told = self.script("late", "--limit", 6, "--size", 600, "--lags", 15, 150)
+        late, never = (row[1:3] for row in told["tables"][0]["rows"])
+        self.assertTrue(late[1] > 60 and max(never) < 20, told)
 
     def test_fill(self):
         _, told = self.script("fill", "--keys", 2000, "--rate", 10_000, "--tag")

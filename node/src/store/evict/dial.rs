@@ -106,6 +106,7 @@ impl Dial {
         }
         hand.threshold.tell(&mut self.threshold);
         self.trial.regrets.absorb(&mut hand.regrets);
+        self.trial.saved += std::mem::take(&mut hand.saved);
         self.open.retain(|&number| number != hand.stint.number);
         self.broken_off.extend(std::mem::take(&mut hand.stint.broken_off));
         self.idle.insert(self.idle.partition_point(|idle| idle.partition().is_none()), hand);

@@ -8,7 +8,7 @@
 //! the keys that go, which pay for it: at once it would take a fifth of what the smallest entries do.
 
 use super::heat::{Heat, USES_BITS};
-use super::trial::Regrets;
+use super::trial::{Regrets, SAMPLE_PART};
 use crate::store::gather::Mover;
 use crate::store::{HashPosition, near};
 
@@ -16,8 +16,6 @@ use crate::store::{HashPosition, near};
 const USES: u16 = (1 << USES_BITS) - 1;
 const MISSED: u16 = 1 << USES_BITS;
 const PRINT: u16 = !(USES | MISSED);
-/// Regrets are counted of one key among so many: a miss of any other touches no memory for that.
-const SAMPLE_PART: u64 = 8;
 /// Most places: 16 million keys of one partition.
 const PLACES_BITS_MAX: u32 = 24;
 /// Places for each key beyond which a table shrinks: it grows to two at most.

@@ -83,6 +83,8 @@ pub struct Hand {
     pub(super) pace: f32,
     /// What ghosts have told it in its stint.
     pub(super) regrets: Regrets,
+    /// Keys that it has found [saved](Heat::is_saved_by_use) in its stint.
+    pub(super) saved: u64,
     census: Census,
     /// The part of a key that should have gone from earlier segments.
     owed: f64,
@@ -105,6 +107,7 @@ impl Hand {
             threshold: Threshold::default(),
             pace: 1.0,
             regrets: Regrets::default(),
+            saved: 0,
             census: Census::default(),
             owed: 0.0,
             candidates: Vec::new(),
@@ -216,6 +219,7 @@ impl Hand {
             let may_go = wish.policy.lets_go(key, entry) && !self.spared.iter().any(|it| it == key);
             let mut heat = entry.heat().passed(entry.was_used(), turn);
             (keys, all_bytes) = (keys + 1, all_bytes + size);
+            self.saved += u64::from(entry.was_used() && entry.heat().is_saved_by_use());
             if let Some(seed) = seed.filter(|_| heat.is_news(entry.heat())) {
                 uses::put(self.report.copied_mut(), HashPosition::of(seed, key), Heat::unseen(heat.uses()));
             }

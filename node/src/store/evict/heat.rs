@@ -89,6 +89,12 @@ impl Heat {
         self.step() <= 1
     }
 
+    /// Would a use now be the first, and come when the shortest trial is about over?
+    #[inline]
+    pub(super) fn is_saved_by_use(self) -> bool {
+        self.uses() == 0 && self.step() > 1
+    }
+
     /// When the hand has come by once more. `turn` rises by one each time, from any number.
     #[inline]
     pub(super) fn passed(self, was_used: bool, turn: usize) -> Self {
@@ -138,7 +144,7 @@ mod tests {
         for heat in (0..=u8::MAX).map(Heat).filter(|heat| heat.step() > 0) {
             let [used, unused] = [true, false].map(|was_used| heat.passed(was_used, 0));
             assert!(used.coldness(1.0) <= heat.coldness(1.0));
-            assert!([1.0, 0.125].iter().all(|&pace| heat.coldness(pace) <= unused.coldness(pace)));
+            assert!([1.0, 1.0 / 32.0].iter().all(|&pace| heat.coldness(pace) <= unused.coldness(pace)));
             assert_eq!(used.uses(), USES_MAX.min(heat.uses() + 1));
         }
     }

@@ -217,6 +217,21 @@ fn keys_that_are_first_read_long_after_they_were_written_stay_and_afterwards_a_s
 }
 
 #[test]
+fn late_reads_that_need_most_of_the_cache_get_it_from_keys_that_are_read_more_seldom() {
+    let mut cache = Cache::new(64, "allkeys-lru");
+    (0..4).for_each(|_| _ = cache.ask(0..1400));
+    let mut read_late = |number: u64| {
+        if number.is_multiple_of(3) {
+            cache.ask(number / 3 % 1400..number / 3 % 1400 + 1);
+        }
+        cache.put(10_000 + number + 1250, 10, None);
+        cache.has(10_000 + number)
+    };
+    let hits = (0..40_000).filter(|&number| read_late(number) && number >= 20_000).count();
+    assert!(hits > 17_000, "{hits} of 20,000");
+}
+
+#[test]
 fn of_keys_that_were_never_used_the_oldest_go() {
     for mut cache in Cache::of_each_kind("allkeys-lru") {
         cache.ask(0..10_000);
