@@ -222,7 +222,8 @@ fn late_reads_that_need_most_of_the_cache_get_it_from_keys_that_are_read_more_se
     (0..4).for_each(|_| _ = cache.ask(0..1400));
     let mut read_late = |number: u64| {
         if number.is_multiple_of(3) {
-            cache.ask(number / 3 % 1400..number / 3 % 1400 + 1);
+            let any = HashPosition::of(3, &number.to_le_bytes()).get() % 1400;
+            cache.ask(any..any + 1);
         }
         cache.put(10_000 + number + 1250, 10, None);
         cache.has(10_000 + number)
