@@ -77,10 +77,10 @@ fn has_moves(node: &Node) -> bool {
 /// Goes through everything to leave slabs and to count; false if that was in vain. Pages of mimalloc take a second walk, for
 /// which they need clearly more gaps than those that were `lasting` behind one in vain, bytes.
 async fn round(node: &Node, lasting: &mut u64) -> bool {
-    let (leaving, waste) = (allocator::begin_leaving(), node.limit.overhead.waste());
-    let mut mover = Mover::out_of(leaving.clone());
+    let (mut mover, waste) = (Mover::out_of(allocator::begin_leaving()), node.limit.overhead.waste());
     walk(node, &mut mover).await;
-    let (slabs_left, pages) = (allocator::count_emptied(&leaving), mover.pages().count());
+    let leaving = &mover.leaving;
+    let (slabs_left, pages) = (allocator::count_emptied(leaving), mover.pages().count());
     node.limit.overhead.note_gaps(leaving.gaps + mover.gaps(), node.store().counted_bytes(), waste);
     let worth = (leaving.used + pages).div_ceil(LEFT_PART);
     let (gaps, mut pages_left) = (mover.thin_gaps(), 0);

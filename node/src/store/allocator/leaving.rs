@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use super::slabs::{CLASSES, SLAB_BYTES, Thin};
 
 /// Some slabs of the pool, and how that was when they were chosen.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Leaving {
     /// By the numbers of slabs.
     is_chosen: Vec<bool>,

@@ -229,12 +229,15 @@ fn with_stocks<R>(work: impl FnOnce(&mut [Stock; CLASSES]) -> R) -> Option<R> {
 
 #[expect(unsafe_code, reason = "asking the system for memory has no safe face")]
 fn take_from(slabs: &mut Slabs<'static>, class: Class) -> Option<usize> {
+    let opens = !slabs.has_gaps(class);
     let block = slabs.take(class).or_else(|| {
         // SAFETY: zeros are a slab, and only `slabs` has the records, whose place these take.
         slabs.grow(unsafe { REGION.grow(slabs.begun() + 1) }?);
         slabs.take(class)
     });
-    count_open(slabs);
+    if opens {
+        count_open(slabs);
+    }
     block
 }
 

@@ -88,6 +88,13 @@ pub struct Thin {
     pub free: u8,
 }
 
+impl Thin {
+    /// What is free, bytes.
+    pub fn gaps(self) -> usize {
+        usize::from(self.free) * self.class.bytes()
+    }
+}
+
 /// The free blocks of a slab, taken out for the system to have their memory.
 pub struct Gaps {
     number: usize,
@@ -193,6 +200,11 @@ impl<'a> Slabs<'a> {
         self.begun - self.empty() - self.fresh.len as usize
     }
 
+    /// Is there a block of this class without another slab?
+    pub fn has_gaps(&self, class: Class) -> bool {
+        self.with_gaps[class.number()].len > 0
+    }
+
     /// A block; none if that takes a slab more than there are.
     pub fn take(&mut self, class: Class) -> Option<usize> {
         let number = self.with_gaps[class.number()].first().or_else(|| self.open(class))?;
@@ -217,7 +229,7 @@ impl<'a> Slabs<'a> {
     /// The slab of a number below [`Self::begun`], if it is used and has gaps.
     pub fn thin(&self, number: usize) -> Option<Thin> {
         let (free, class) = (self.all[number].free, Class(self.all[number].class));
-        let is_thin = free != 0 && free != class.all_blocks();
+        let is_thin = free != 0 && !self.is_unused(number);
         is_thin.then(|| Thin { number: number as u32, class, free: free.count_ones() as u8 })
     }
 
@@ -237,9 +249,7 @@ impl<'a> Slabs<'a> {
     /// Takes out the gaps of the first of these slabs that is in use, and has large ones that may have memory.
     pub fn take_gaps(&mut self, numbers: &mut Range<usize>) -> Option<Gaps> {
         let number = numbers.find(|&number| {
-            let Slab { free, class, is_hollow, .. } = self.all[number];
-            let bytes = free.count_ones() as usize * Class(class).bytes();
-            !is_hollow && bytes >= GAPS_BYTES_MIN && free != Class(class).all_blocks()
+            !self.all[number].is_hollow && self.thin(number).is_some_and(|it| it.gaps() >= GAPS_BYTES_MIN)
         })?;
         let slab = &mut self.all[number];
         slab.is_hollow = true;

@@ -38,7 +38,7 @@ pub trait Scattered {
 /// to move those.
 #[derive(Debug, Default)]
 pub struct Mover {
-    leaving: Leaving,
+    pub(super) leaving: Leaving,
     /// Bytes that are used of pages, by their numbers.
     used: HashMap<usize, usize, RandomState>,
     errand: Errand,
@@ -129,12 +129,16 @@ impl Mover {
 
     /// What is not used of those, bytes.
     pub(super) fn gaps(&self) -> u64 {
-        self.pages().map(|used| (1_u64 << PAGE_BITS).saturating_sub(used as u64)).sum()
+        self.gaps_below(SLAB_BYTES)
     }
 
     /// The same of those that it would leave.
     pub(super) fn thin_gaps(&self) -> u64 {
-        self.pages().filter(|&used| used < FULL_BYTES).map(|used| (1 << PAGE_BITS) - used as u64).sum()
+        self.gaps_below(FULL_BYTES)
+    }
+
+    fn gaps_below(&self, bytes: usize) -> u64 {
+        self.pages().filter(|&used| used < bytes).map(|used| (SLAB_BYTES - used) as u64).sum()
     }
 
     /// Looks at the allocation of an owner, which has so many bytes, and has it copied if its page is to be left.
