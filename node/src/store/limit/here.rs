@@ -73,9 +73,7 @@ struct Search {
     progressed: Tick,
     excess: u64,
     policy: Policy,
-    /// Of what part of its data this node is the primary.
-    own: f64,
-    /// What has gone of that, bytes.
+    /// What has gone of the data of which this node is the primary, bytes.
     freed: u64,
     /// When the last of it did: partitions that somebody holds are waited for from then on.
     freed_at: Tick,
@@ -206,13 +204,13 @@ impl Here {
                     progressed: now,
                     excess: excess.bytes,
                     policy,
-                    own: node.limit.shares.load().part(node.id()),
                     freed: 0,
                     freed_at: now,
                 }
             }
         };
-        if search.own < 1.0 && !excess.is_pressing() && !node.limit.is_awaited() {
+        let own = node.limit.shares.load().part(node.id());
+        if own < 1.0 && !excess.is_pressing() && !node.limit.is_awaited() {
             // Writes pay for themselves, here and at the others. But those give without writes too.
             if node.limit.shares.load().price(node.id()) > BEHIND_PRICE {
                 self.evictor.pay(node, policy, excess.asked_at_once(), IfBusy::Wait);
@@ -224,10 +222,10 @@ impl Here {
         if excess.bytes < search.excess - search.excess / PROGRESS_PART {
             (search.progressed, search.excess) = (now, excess.bytes);
         }
-        let may_wait = search.own < 1.0
+        let may_wait = own < 1.0
             && now.since(search.progressed) < patience(policy)
             && self.spent().is_none_or(|spent| now.since(spent.until) >= IN_VAIN);
-        let due = if may_wait { search.due(excess.bytes) } else { excess.bytes };
+        let due = if may_wait { search.due(excess.bytes, own) } else { excess.bytes };
         let freed = self.evictor.evict(node, policy, due);
         if freed > 0 {
             (search.freed, search.freed_at) = (search.freed + freed, now);
@@ -283,9 +281,9 @@ impl Here {
 }
 
 impl Search {
-    /// What this node's own keys still owe, with so much too much, bytes.
-    fn due(&self, excess: u64) -> u64 {
-        (((excess + self.freed) as f64 * self.own) as u64).saturating_sub(self.freed)
+    /// What this node's own keys still owe, with so much too much, bytes; they are this part of its data.
+    fn due(&self, excess: u64, own: f64) -> u64 {
+        (((excess + self.freed) as f64 * own) as u64).saturating_sub(self.freed)
     }
 }
 

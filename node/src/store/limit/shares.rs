@@ -9,8 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use korum_protocol::id::NodeId;
-use korum_protocol::map::PartitionId;
+use korum_protocol::id::{Epoch, NodeId};
+use korum_protocol::map::{PartitionId, View};
 
 use crate::node::Node;
 use crate::store::row::AT_ONCE;
@@ -26,6 +26,8 @@ const KEPT_WEIGHT: f64 = 0.25;
 pub(super) struct Shares {
     by_primary: BTreeMap<NodeId, Tally>,
     all: Tally,
+    /// Of the map by which they were found.
+    pub(super) epoch: Epoch,
     /// Those who should give have not for a while: their keys may have to stay.
     pub(super) is_stuck: bool,
 }
@@ -41,9 +43,9 @@ struct Tally {
 impl Shares {
     /// Takes the lock of each partition that the node has, unless it is the primary of all.
     pub(super) fn of(node: &Node) -> Self {
-        let (view, me, mut shares) = (node.view(), node.id(), Self::default());
-        let rows = view.table.rows.iter().enumerate().filter(|(_, row)| row.holders.contains(&me));
-        let primaries: Vec<_> = rows.map(|(id, row)| (id as PartitionId, row.primary)).collect();
+        let (view, me) = (node.view(), node.id());
+        let mut shares = Self { epoch: view.map.epoch, ..Self::default() };
+        let primaries = primaries_of_copies(&view, me);
         if primaries.iter().all(|(_, primary)| *primary == Some(me)) {
             return shares;
         }
@@ -56,6 +58,9 @@ impl Shares {
                 let (Some(primary), Some(mut held)) = (primary, node.store().try_lock(id)) else { continue };
                 held.spare_the_count();
                 let bytes = held.keyspace.memory_bytes();
+                if held.keyspace.is_empty() && !view.row(id).holders.contains(&me) {
+                    continue;
+                }
                 let kept = policy.filter(|_| bytes > outsized).map_or(0.0, |it| it.kept_part(&held.keyspace));
                 shares.add(primary, bytes, kept);
             }
@@ -86,9 +91,25 @@ impl Shares {
     }
 }
 
+/// The partitions that a node holds or is to hold, each with its primary: what catches up takes room too.
+fn primaries_of_copies(view: &View, node: NodeId) -> Vec<(PartitionId, Option<NodeId>)> {
+    let rows = view.table.rows.iter().enumerate();
+    rows.filter(|(_, row)| row.holders.contains(&node) || row.replica_set.contains(&node))
+        .map(|(id, row)| (id as PartitionId, row.primary))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::test_maps::{after, join, single};
+
+    #[test]
+    fn what_a_node_is_still_catching_up_with_is_data_of_other_primaries() {
+        let view = after(&single(64), &join(2));
+        let expected: Vec<_> = (0..64).map(|id| (id, Some(NodeId(1)))).collect();
+        assert_eq!(primaries_of_copies(&view, NodeId(2)), expected);
+    }
 
     #[test]
     fn whose_partitions_are_smaller_gives_less_until_the_others_fail_to() {

@@ -203,14 +203,16 @@ impl Watch {
         (limit + limit / NEAR_PART).saturating_sub(self.beside_long)
     }
 
-    /// Finds out whose data fills the node, now and then, while it is nearly full.
+    /// Finds out whose data fills the node, now and then and with each map, while it is nearly full.
     pub(super) fn weigh(&mut self, node: &Node, now: Tick) {
         let awaited = node.limit.here.expected();
         if !node.excess(awaited).is_some_and(Excess::is_pressing) {
             self.at_ease = now;
         }
         let near = (node.live.maxmemory() / NEAR_PART) as usize;
-        if now.since(self.weighed) >= LOOK && node.excess(awaited + near).is_some() {
+        let is_old =
+            now.since(self.weighed) >= LOOK || node.limit.shares.load().epoch != node.view_guard().map.epoch;
+        if is_old && node.excess(awaited + near).is_some() {
             let mut shares = Shares::of(node);
             shares.is_stuck =
                 now.since(self.at_ease) > STUCK && node.policy().is_none_or(|policy| policy.is_volatile);
