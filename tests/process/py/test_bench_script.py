@@ -165,6 +165,11 @@ class Runs(unittest.TestCase):
         late, never = (row[1:3] for row in told["tables"][0]["rows"])
         self.assertTrue(late[1] > 60 and max(never) < 20, told)
 
+    def test_slide(self):
+        _, told = self.script("slide", "--limit", 6, "--size", 600, "--windows", 30, 900, "--requests", 2)
+        fitting, beyond = (row[1:] for row in told["tables"][0]["rows"])
+        self.assertTrue(min(fitting) > 40 and max(beyond) < 20, told)
+
     def test_fill(self):
         _, told = self.script("fill", "--keys", 2000, "--rate", 10_000, "--tag")
         self.assertEqual([[row[0] for row in table["rows"]] for table in told["tables"]], [["floor", "redis", "korum"]] * 2)

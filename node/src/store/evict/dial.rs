@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 use rand::SeedableRng;
 
 use super::hand::{Hand, Stint};
+use super::heat::Cooling;
+use super::regret::Regrets;
+use super::tenure::Tenure;
 use super::threshold::Threshold;
 use super::trial::Trial;
 use crate::env::random::Random;
@@ -33,7 +36,10 @@ pub struct Dial {
     broken_off: BTreeMap<usize, HashPosition>,
     /// Of all stints that have ended.
     threshold: Threshold,
+    /// Of those that have in this round.
+    regrets: Regrets,
     trial: Trial,
+    tenure: Tenure,
     random: Random,
 }
 
@@ -47,7 +53,9 @@ impl Dial {
             idle: Vec::new(),
             broken_off: BTreeMap::new(),
             threshold: Threshold::default(),
+            regrets: Regrets::default(),
             trial: Trial::default(),
+            tenure: Tenure::default(),
             random,
         }
     }
@@ -89,9 +97,11 @@ impl Dial {
             self.idle.pop().unwrap_or_else(|| Box::new(Hand::new(Random::from_rng(&mut self.random))));
         if first == 0 {
             self.threshold.fade();
-            self.trial.weigh();
+            let regrets = std::mem::take(&mut self.regrets);
+            self.trial.weigh(regrets);
+            self.tenure.weigh(regrets);
         }
-        hand.pace = self.trial.pace();
+        hand.cooling = Cooling::new(self.trial.pace(), self.tenure.worth());
         hand.threshold.learn(&self.threshold);
         hand.stint = Stint { number, round: number / stints, partitions, broken_off };
         self.open.push(number);
@@ -105,7 +115,7 @@ impl Dial {
             return self.idle.push(hand);
         }
         hand.threshold.tell(&mut self.threshold);
-        self.trial.regrets.absorb(&mut hand.regrets);
+        self.regrets.absorb(&mut hand.regrets);
         self.trial.saved += std::mem::take(&mut hand.saved);
         self.open.retain(|&number| number != hand.stint.number);
         self.broken_off.extend(std::mem::take(&mut hand.stint.broken_off));

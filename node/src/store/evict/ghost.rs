@@ -1,14 +1,14 @@
 //! Keys that were evicted a short while ago.
 //!
 //! For: telling that a key that arrives has been here, so that it need not prove again that it is wanted; and
-//! counting which of them are missed (`trial`).
+//! counting which of them are missed (`regret`).
 //!
 //! One place a hash, two bytes each: the newer of two keys that meet takes the place. So what is remembered grows old by
 //! itself, and a table of as many places as there are keys remembers about as many. It grows to that size with
 //! the keys that go, which pay for it: at once it would take a fifth of what the smallest entries do.
 
 use super::heat::{Heat, USES_BITS};
-use super::trial::{Regrets, SAMPLE_PART};
+use super::regret::{Regrets, SAMPLE_PART};
 use crate::store::gather::Mover;
 use crate::store::{HashPosition, near};
 

@@ -12,8 +12,9 @@ use rand::RngExt;
 use smallvec::SmallVec;
 
 use super::census::Census;
+use super::heat::Cooling;
+use super::regret::Regrets;
 use super::threshold::Threshold;
-use super::trial::Regrets;
 use super::{Heat, Order, Policy, uses};
 use crate::env::random::Random;
 use crate::replication::effect::Effects;
@@ -79,8 +80,8 @@ pub struct Hand {
     pub(super) stint: Stint,
     at: HashPosition,
     pub(super) threshold: Threshold,
-    /// Of the trial, when its stint began.
-    pub(super) pace: f32,
+    /// As it was when its stint began.
+    pub(super) cooling: Cooling,
     /// What ghosts have told it in its stint.
     pub(super) regrets: Regrets,
     /// Keys that it has found [saved](Heat::is_saved_by_use) in its stint.
@@ -105,7 +106,7 @@ impl Hand {
             stint: Stint::default(),
             at: HashPosition::START,
             threshold: Threshold::default(),
-            pace: 1.0,
+            cooling: Cooling::new(1.0, 1.0),
             regrets: Regrets::default(),
             saved: 0,
             census: Census::default(),
@@ -233,7 +234,9 @@ impl Hand {
             }
             if may_go {
                 let coldness = match wish.policy.order {
-                    Order::Use => heat.coldness(self.pace) * weight(size as f32 * keys_per_byte, is_fresh),
+                    Order::Use => {
+                        heat.coldness(&self.cooling) * weight(size as f32 * keys_per_byte, is_fresh)
+                    }
                     Order::Chance => self.random.random(),
                     Order::Deadline => {
                         let left_ms = entry.deadline_ms().unwrap_or(u64::MAX).saturating_sub(wish.now_ms);

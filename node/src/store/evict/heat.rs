@@ -23,15 +23,19 @@ const LIVES_PER_USE: f32 = 4.5;
 /// From this age on a key that was never used cools ever faster, so a scan pushes out itself: in the shortest `trial`.
 const TRIAL_ROUNDS: f32 = 1.25;
 
-/// Of each heat: its age over what its uses have earned.
-static COLDNESS: [f32; 1 << u8::BITS] = {
-    let (mut all, mut heat) = ([0.0; _], 0);
-    while heat < all.len() {
-        all[heat] = Heat(heat as u8).reckon_coldness();
-        heat += 1;
+/// How fast keys cool, by their uses.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cooling([f32; 1 << USES_BITS]);
+
+impl Cooling {
+    /// Unused keys age at the `pace` of their `trial`; each use behind the first has this `worth` (`tenure`). Both are up to 1.
+    pub fn new(pace: f32, worth: f32) -> Self {
+        Self(std::array::from_fn(|uses| match uses {
+            0 => pace,
+            _ => (1.0 + LIVES_PER_USE * (1.0 + worth * (uses - 1) as f32)).recip(),
+        }))
     }
-    all
-};
+}
 
 /// What is known of the uses of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -107,17 +111,12 @@ impl Heat {
         Self(self.0 + u8::from(is_due))
     }
 
-    /// The higher, the sooner it goes. Of a key that the hand has passed; unused ones age at the `pace` of their trial.
+    /// The higher, the sooner it goes: its age over what its uses have earned. Of a key that the hand has passed.
     #[inline]
-    pub(super) fn coldness(self, pace: f32) -> f32 {
-        let coldness = COLDNESS[usize::from(self.0)];
-        let age = coldness * pace;
-        if self.uses() == 0 { age * (age * TRIAL_ROUNDS.recip()).max(1.0) } else { coldness }
-    }
-
-    const fn reckon_coldness(self) -> f32 {
+    pub(super) fn coldness(self, cooling: &Cooling) -> f32 {
         // The last use was somewhere in its round.
-        (AGES[self.step()] as f32 - 0.5) / (1.0 + LIVES_PER_USE * self.uses() as f32)
+        let age = (f32::from(AGES[self.step()]) - 0.5) * cooling.0[usize::from(self.uses())];
+        if self.uses() == 0 { age * (age * TRIAL_ROUNDS.recip()).max(1.0) } else { age }
     }
 }
 
@@ -143,8 +142,10 @@ mod tests {
     fn a_use_warms_and_a_round_without_one_does_not() {
         for heat in (0..=u8::MAX).map(Heat).filter(|heat| heat.step() > 0) {
             let [used, unused] = [true, false].map(|was_used| heat.passed(was_used, 0));
-            assert!(used.coldness(1.0) <= heat.coldness(1.0));
-            assert!([1.0, 1.0 / 32.0].iter().all(|&pace| heat.coldness(pace) <= unused.coldness(pace)));
+            let [usual, flat, slow] =
+                [(1.0, 1.0), (1.0, 0.0), (1.0 / 32.0, 1.0)].map(|it| Cooling::new(it.0, it.1));
+            assert!([usual, flat].iter().all(|it| used.coldness(it) <= heat.coldness(it)));
+            assert!([usual, flat, slow].iter().all(|it| heat.coldness(it) <= unused.coldness(it)));
             assert_eq!(used.uses(), USES_MAX.min(heat.uses() + 1));
         }
     }

@@ -9,14 +9,16 @@
 //!
 //! **By use**, coldness is the time since the last use over the number of uses (`heat`), more for large keys and less for
 //! small ones; after Hyperbolic Caching (Blankstein et al., USENIX ATC 2017). As in S3-FIFO (Yang et al., SOSP 2023), a key
-//! that is never used goes soon, unless such keys are missed (`trial`), and one that comes back is known (`ghost`). A read sets
-//! one bit, and moves nothing. Copies see no reads, and are told (`uses`).
+//! that is never used goes soon, unless such keys are missed (`trial`), and one that comes back is known (`ghost`).
+//! Uses count less while they tell little (`tenure`). A read sets one bit, and moves nothing. Copies see no reads, and are told (`uses`).
 
 mod census;
 mod dial;
 mod ghost;
 mod hand;
 mod heat;
+mod regret;
+mod tenure;
 mod threshold;
 mod trial;
 mod uses;

@@ -198,6 +198,18 @@ fn a_hot_set_that_moves_is_followed() {
 }
 
 #[test]
+fn a_set_that_slides_on_is_not_pushed_out_by_the_keys_that_it_has_left_behind() {
+    for mut cache in Cache::of_each_kind("allkeys-lru") {
+        let mut ask_any = |request: u64| {
+            let any = request / 5 + HashPosition::of(3, &request.to_le_bytes()).get() % 1550;
+            cache.ask(any..any + 1)
+        };
+        let hits: usize = (0..100_000).map(&mut ask_any).skip(50_000).sum();
+        assert!(hits > 38_000, "{hits} of 50,000; each fifth request is the first of its key");
+    }
+}
+
+#[test]
 fn keys_that_are_first_read_long_after_they_were_written_stay_and_afterwards_a_scan_is_kept_out_again() {
     for mut cache in Cache::of_each_kind("allkeys-lru") {
         let mut read_late = |number: u64| {
