@@ -26,6 +26,7 @@ pub mod herald;
 pub mod hoard;
 pub mod pubsub;
 pub mod tracking;
+mod prefixes;
 pub mod monitors;
 pub mod measure;
 pub mod forward;

@@ -16,6 +16,12 @@ pub fn matches_in_any_case(pattern: &[u8], text: &[u8]) -> bool {
     search(pattern, text, true)
 }
 
+/// How many bytes at the front of a pattern stand for themselves: all that it [`matches()`] begins with them.
+#[must_use]
+pub fn literal_len(pattern: &[u8]) -> usize {
+    pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count()
+}
+
 fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     if text.is_empty() {
         // Redis looks at no star before it has seen a byte; only a single star, "all keys", is no pattern there.
@@ -170,6 +176,12 @@ mod tests {
             let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
             let expected = if text.is_empty() { pattern.is_empty() || pattern == b"*" } else { matches_slowly(pattern, text) };
             prop_assert_eq!(matches(pattern, text), expected);
+        }
+
+        #[test]
+        fn what_matches_begins_with_the_literal_front(pattern in "[ab*?\\\\\\[\\]^-]{0,5}", text in "[ab\\]^-]{0,3}") {
+            let front = &pattern[..literal_len(pattern.as_bytes())];
+            prop_assert!(text.starts_with(front) || !matches(pattern.as_bytes(), text.as_bytes()));
         }
 
         #[test]

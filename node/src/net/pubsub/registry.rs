@@ -8,12 +8,16 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use bytes::Bytes;
 use korum_protocol::command::glob;
 
+use crate::net::prefixes::values_along;
+
 /// Subscriptions of one client.
 const SUBSCRIPTIONS_MAX: usize = 1 << 20;
 /// Bytes of the names that one client subscribes to.
 const NAMES_BYTES_MAX: usize = 64 << 20;
 /// What a subscription takes beside its name, bytes: as measured of one that is the only one of its channel.
 const SUBSCRIPTION_BYTES: usize = 448;
+/// Patterns are told apart by so many bytes at most, of which a copy is kept.
+const FRONT_BYTES_MAX: usize = 128;
 /// A table with room for so many times its names is made anew, for which all who publish wait.
 const SPARSE_TIMES: usize = 32;
 
@@ -63,6 +67,8 @@ pub struct Full;
 pub struct Registry<S> {
     topics: [HashMap<Bytes, BTreeMap<u64, S>>; 3],
     clients: HashMap<u64, Own>,
+    /// The patterns, by their literal fronts: a message is tried only on those that its channel begins with.
+    patterns: BTreeMap<Bytes, BTreeSet<Bytes>>,
 }
 
 /// What one client has subscribed to.
@@ -80,7 +86,7 @@ impl Own {
 
 impl<S> Default for Registry<S> {
     fn default() -> Self {
-        Self { topics: Default::default(), clients: HashMap::new() }
+        Self { topics: Default::default(), clients: HashMap::new(), patterns: BTreeMap::new() }
     }
 }
 
@@ -103,6 +109,9 @@ impl<S: Clone> Registry<S> {
         let known = topics.get_key_value(name).map(|(name, _)| name.clone());
         let name = known.unwrap_or_else(|| Bytes::copy_from_slice(name));
         topics.entry(name.clone()).or_default().insert(id, client.clone());
+        if topic == Topic::Pattern {
+            self.patterns.entry(Bytes::copy_from_slice(front_of(&name))).or_default().insert(name.clone());
+        }
         let own = self.clients.entry(id).or_default();
         own.bytes += name.len();
         own.names[topic as usize].insert(name);
@@ -125,10 +134,17 @@ impl<S: Clone> Registry<S> {
 
     fn forget(&mut self, id: u64, topic: Topic, name: &[u8]) {
         let topics = &mut self.topics[topic as usize];
-        if let Some(listeners) = topics.get_mut(name) {
-            listeners.remove(&id);
-            if listeners.is_empty() {
-                topics.remove(name);
+        if topics
+            .get_mut(name)
+            .is_none_or(|listeners| listeners.remove(&id).is_none() || !listeners.is_empty())
+        {
+            return;
+        }
+        topics.remove(name);
+        if topic == Topic::Pattern {
+            let front = front_of(name);
+            if self.patterns.get_mut(front).is_some_and(|alike| alike.remove(name) && alike.is_empty()) {
+                self.patterns.remove(front);
             }
         }
         if topics.capacity() > SPARSE_TIMES * topics.len().max(SPARSE_TIMES) {
@@ -149,7 +165,9 @@ impl<S> Registry<S> {
     /// What a client's subscriptions take at most, about, bytes.
     #[must_use]
     pub fn memory(&self, id: u64) -> usize {
-        self.clients.get(&id).map_or(0, |own| own.bytes + own.counts().total() * SUBSCRIPTION_BYTES)
+        // A pattern stands in two tables.
+        let places = |own: &Own| own.counts().total() + own.names[Topic::Pattern as usize].len();
+        self.clients.get(&id).map_or(0, |own| own.bytes + places(own) * SUBSCRIPTION_BYTES)
     }
 
     /// What a client has subscribed to, by name.
@@ -174,10 +192,10 @@ impl<S> Registry<S> {
         &'r self,
         channel: &'r [u8],
     ) -> impl Iterator<Item = (&'r Bytes, impl Iterator<Item = &'r S>)> {
-        let patterns = self.topics[Topic::Pattern as usize].iter();
+        let patterns = values_along(&self.patterns, channel).flatten();
         patterns
-            .filter(|(pattern, _)| glob::matches(pattern, channel))
-            .map(|(pattern, it)| (pattern, it.values()))
+            .filter(|pattern| glob::matches(pattern, channel))
+            .map(|pattern| (pattern, self.listeners(Topic::Pattern, pattern)))
     }
 
     /// How many listen to exactly this.
@@ -204,6 +222,11 @@ impl<S> Registry<S> {
         let topics = self.topics[topic as usize].iter();
         topics.flat_map(|(name, listeners)| listeners.iter().map(move |(id, client)| (name, *id, client)))
     }
+}
+
+/// What all channels begin with that match a pattern.
+fn front_of(pattern: &[u8]) -> &[u8] {
+    &pattern[..glob::literal_len(pattern).min(FRONT_BYTES_MAX)]
 }
 
 #[cfg(test)]
@@ -276,6 +299,7 @@ mod tests {
             }
             // Nothing is left behind.
             (0..4).for_each(|id| registry.leave(id));
+            prop_assert!(registry.patterns.is_empty());
             prop_assert!(registry.clients.is_empty() && Topic::ALL.iter().all(|&topic| registry.len(topic) == 0));
         }
     }

@@ -4,11 +4,11 @@
 //! Not here: telling them (`super`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use crate::net::prefixes::values_along;
 use crate::store::members::Members;
 
 /// Clients, by their ids.
@@ -36,6 +36,8 @@ pub struct Table {
     /// The key that is forgotten next, about in the order in which they came.
     next: usize,
     prefixes: BTreeMap<Bytes, BTreeSet<u64>>,
+    /// The same, by client.
+    wanted: BTreeMap<u64, BTreeSet<Bytes>>,
 }
 
 impl Table {
@@ -71,7 +73,9 @@ impl Table {
 
     /// A client wants to be told of all keys with a prefix.
     pub fn want(&mut self, prefix: &[u8], id: u64) {
-        self.prefixes.entry(Bytes::copy_from_slice(prefix)).or_default().insert(id);
+        let prefix = Bytes::copy_from_slice(prefix);
+        self.prefixes.entry(prefix.clone()).or_default().insert(id);
+        self.wanted.entry(id).or_default().insert(prefix);
     }
 
     /// The key has changed: whom to tell. Those who have read it have to read it again to be told once more.
@@ -82,17 +86,7 @@ impl Table {
         if let Some(id) = spared.filter(|id| ids.contains(id)) {
             self.remember(key, id, |_| true);
         }
-        // No prefix of the key that was not met yet lies above this.
-        let mut left = Included(key);
-        while let Some((prefix, wanting)) = self.prefixes.range::<[u8], _>((Unbounded, left)).next_back() {
-            let common = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
-            left = if common == prefix.len() {
-                ids.extend(wanting.iter().copied());
-                Excluded(&key[..common])
-            } else {
-                Included(&key[..common])
-            };
-        }
+        ids.extend(values_along(&self.prefixes, key).flatten().copied());
         ids.retain(|id| Some(*id) != spared);
         ids
     }
@@ -116,10 +110,12 @@ impl Table {
 
     /// A client wants to be told of nothing any more. Keys that it has read go when they change.
     pub fn leave(&mut self, id: u64) {
-        self.prefixes.retain(|_, wanting| {
-            wanting.remove(&id);
-            !wanting.is_empty()
-        });
+        for prefix in self.wanted.remove(&id).unwrap_or_default() {
+            if self.prefixes.get_mut(&prefix).is_some_and(|wanting| wanting.remove(&id) && wanting.is_empty())
+            {
+                self.prefixes.remove(&prefix);
+            }
+        }
     }
 
     /// What the keys take, bytes.
@@ -136,7 +132,7 @@ impl Table {
 
     /// The prefixes of a client.
     pub fn prefixes(&self, id: u64) -> impl Iterator<Item = &Bytes> {
-        self.prefixes.iter().filter(move |(_, wanting)| wanting.contains(&id)).map(|(prefix, _)| prefix)
+        self.wanted.get(&id).into_iter().flatten()
     }
 
     /// Number of prefixes.
