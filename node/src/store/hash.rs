@@ -133,10 +133,7 @@ impl Hash {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &HashChange<'_>) {
         match *change {
-            HashChange::Set { field, value } => {
-                self.set_deadline(field, None);
-                self.set(field, value);
-            }
+            HashChange::Set { field, value } => self.set(field, value, false),
             HashChange::Delete { field } => {
                 self.set_deadline(field, None);
                 self.delete(field);
@@ -160,7 +157,9 @@ impl Hash {
         }
     }
 
-    fn set(&mut self, field: &[u8], value: Item<'_>) {
+    /// Gives a field a value and no deadline; one that `is_new` is not searched for.
+    pub fn set(&mut self, field: &[u8], value: Item<'_>, is_new: bool) {
+        self.set_deadline(field, None);
         if let Form::Packed(items) = &mut self.form
             && field.len().max(value.len()) > PACKED_ITEM_BYTES_MAX
         {
@@ -171,7 +170,7 @@ impl Hash {
             Form::Packed(items) | Form::Flat(items) => items,
             Form::Table(table) => return table.set(field, value),
         };
-        let index = items.as_ref().position(field, 2);
+        let index = if is_new { None } else { items.as_ref().position(field, 2) };
         let fields = items.len() / 2 + usize::from(index.is_none());
         let words = [field, &value].map(Word::from);
         let bytes = || match index.and_then(|index| items.get(2 * index + 1)) {
@@ -184,7 +183,7 @@ impl Hash {
             None if fits => items.insert(items.len(), words),
             _ => {
                 self.unpack();
-                self.set(field, value);
+                self.set(field, value, is_new);
             }
         }
     }

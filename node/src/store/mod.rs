@@ -47,6 +47,7 @@ pub mod score;
 mod growth;
 mod ranks;
 pub mod sorted_set;
+pub mod sieve;
 pub mod picks;
 pub mod position;
 pub mod scan;

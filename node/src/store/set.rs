@@ -164,17 +164,18 @@ impl Set {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &SetChange<'_>) {
         match *change {
-            SetChange::Add { member } => self.keep(member),
+            SetChange::Add { member } => self.keep(member, false),
             SetChange::Remove { member } => self.remove(&member),
         }
     }
 
     /// Adds a member that may be there.
     pub fn add(&mut self, member: &[u8]) {
-        self.keep(member.into());
+        self.keep(member.into(), false);
     }
 
-    fn keep(&mut self, item: Item<'_>) {
+    /// The same of an item, which is not searched for if it `is_new`.
+    pub fn keep(&mut self, item: Item<'_>, is_new: bool) {
         let member = item.bytes();
         if let Form::Integers(integers) = &mut self.0 {
             match integer::parse(member) {
@@ -194,7 +195,7 @@ impl Set {
             }
         }
         if let Form::Packed(packed) = &mut self.0 {
-            if packed.as_ref().position(member, 1).is_some() {
+            if !is_new && packed.as_ref().position(member, 1).is_some() {
                 return;
             }
             if fits_packed(packed.len(), member) {
@@ -203,7 +204,7 @@ impl Set {
             self.0 = Form::Flat(std::mem::take(packed));
         }
         if let Form::Flat(items) = &mut self.0 {
-            if items.as_ref().position(member, 1).is_some() {
+            if !is_new && items.as_ref().position(member, 1).is_some() {
                 return;
             }
             if fits_flat(items.len() + 1, items.bytes() + member.len()) {

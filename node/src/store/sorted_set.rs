@@ -205,7 +205,7 @@ impl SortedSet {
             || first.iter().any(|(member, _)| member.len() > PACKED_MEMBER_BYTES_MAX)
         {
             let mut set = Self::table();
-            first.into_iter().chain(pairs).for_each(|(member, score)| set.keep(member, score));
+            first.into_iter().chain(pairs).for_each(|(member, score)| set.keep(member, score, true));
             return set;
         }
         first.sort_unstable_by(|one, other| (one.1, &*one.0).cmp(&(other.1, &*other.0)));
@@ -220,20 +220,21 @@ impl SortedSet {
     /// Does what a primary did.
     pub fn apply(&mut self, change: &SortedSetChange<'_>) {
         match *change {
-            SortedSetChange::Put { member, score } => self.keep(member, score),
+            SortedSetChange::Put { member, score } => self.keep(member, score, false),
             SortedSetChange::Remove { member } => self.remove(&member),
         }
     }
 
     /// Gives a member a score.
     pub fn put(&mut self, member: &[u8], score: Score) {
-        self.keep(member.into(), score);
+        self.keep(member.into(), score, false);
     }
 
-    fn keep(&mut self, item: Item<'_>, score: Score) {
+    /// The same of an item, which is not searched for if it `is_new`.
+    pub fn keep(&mut self, item: Item<'_>, score: Score, is_new: bool) {
         let member = item.bytes();
         if let Form::Packed(packed) = &mut self.0 {
-            let place = packed.as_ref().position(member, 2);
+            let place = if is_new { None } else { packed.as_ref().position(member, 2) };
             if place.is_some()
                 || packed.len() < 2 * PACKED_MEMBERS_MAX && member.len() <= PACKED_MEMBER_BYTES_MAX
             {

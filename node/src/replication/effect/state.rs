@@ -19,9 +19,9 @@ use bytes::{BufMut, BytesMut};
 
 use super::EffectError;
 use super::codec::{put_bytes, put_varint, take_byte, take_bytes, take_length, take_varint};
+use crate::store::sieve::Sieve;
 use crate::store::{
-    Hash, HashChange, Item, Kind, ListChange, Score, Set, SetChange, SortedSet, SortedSetChange, Source,
-    Stream, Value, ValueRef,
+    Hash, HashChange, Item, Kind, ListChange, Score, Set, SortedSet, Source, Stream, Value, ValueRef,
 };
 
 /// A collection's state, still as bytes.
@@ -171,18 +171,18 @@ impl<'a> State<'a> {
     /// Adds its items behind those of a collection of the same kind; whether they fit there.
     #[must_use]
     pub fn append_to(&self, value: &mut Value, source: &Source) -> bool {
-        let mut items = self.items();
+        let (mut items, mut names) = (self.items(), Sieve::new(value.is_over()));
         match (self.kind, value) {
             (Kind::Hash, Value::Hash(hash)) => {
-                let mut fields = Vec::new();
                 for _ in 0..self.count / 2 {
                     let Some((field, value)) = items.next().zip(items.next()) else { break };
-                    source.as_item(value, |value| hash.apply(&HashChange::Set { field, value }));
-                    fields.push(field);
+                    source.as_item(value, |value| hash.set(field, value, names.is_new(field)));
                 }
                 let deadlines = items.next().and_then(take_deadlines).unwrap_or_default();
-                for (field, deadline_ms) in fields.into_iter().zip(deadlines) {
-                    hash.apply(&HashChange::Deadline { field, deadline_ms });
+                for (deadline_ms, field) in deadlines.into_iter().zip(self.items().step_by(2)) {
+                    if deadline_ms.is_some() {
+                        hash.apply(&HashChange::Deadline { field, deadline_ms });
+                    }
                 }
                 true
             }
@@ -193,13 +193,13 @@ impl<'a> State<'a> {
             }
             (Kind::Stream, Value::Stream(stream)) => stream.append_parts(items, source),
             (Kind::Set, Value::Set(set)) => {
-                items.for_each(|item| source.as_item(item, |member| set.apply(&SetChange::Add { member })));
+                items.for_each(|item| source.as_item(item, |member| set.keep(member, names.is_new(item))));
                 true
             }
             (Kind::SortedSet, Value::SortedSet(set)) => {
                 while let Some((member, score)) = items.next().zip(items.next()) {
                     let score = Score::from_bytes(score).unwrap_or_default();
-                    source.as_item(member, |member| set.apply(&SortedSetChange::Put { member, score }));
+                    source.as_item(member, |item| set.keep(item, score, names.is_new(member)));
                 }
                 true
             }
@@ -220,8 +220,8 @@ fn take_deadlines(mut part: &[u8]) -> Option<Vec<Option<u64>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::List;
     use crate::store::xstream::{Fields, StreamChange, StreamId};
+    use crate::store::{List, SetChange, SortedSetChange};
     use proptest::prelude::*;
 
     fn read_back(value: &Value) -> Value {
@@ -353,6 +353,26 @@ mod tests {
                     _ => unreachable!(),
                 }
             });
+        }
+    }
+
+    #[test]
+    fn a_name_that_comes_twice_is_there_once() {
+        let score = &Score::ONE.to_bytes()[..];
+        for (kind, item) in
+            [(Kind::Hash, &[b"a", score][..]), (Kind::Set, &[b"a"]), (Kind::SortedSet, &[b"a", score])]
+        {
+            let [once, twice] = [1, 2].map(|times| {
+                let mut bytes = BytesMut::new();
+                head(&mut bytes, kind, 0, times * item.len());
+                item.repeat(times).iter().for_each(|part| put_bytes(&mut bytes, part));
+                let state = State::take(&mut &bytes[..]).expect("a state");
+                let (mut value, mut out) = (state.to_value(&Source::none()), BytesMut::new());
+                assert!(times == 1 || state.append_to(&mut value, &Source::none()));
+                put(&mut out, value.as_ref());
+                out
+            });
+            assert_eq!(once, twice, "{kind:?}");
         }
     }
 

@@ -92,7 +92,7 @@ proptest! {
 #[test]
 fn a_table_of_which_little_is_left_is_small_again() {
     let mut hash = Hash::default();
-    (0..700).for_each(|number| hash.set(&name(number), b"v".into()));
+    (0..700).for_each(|number| hash.set(&name(number), b"v".into(), false));
     (3..700).for_each(|number| hash.delete(&name(number)));
     assert_eq!((hash.view().small().is_some(), hash.view().encoding()), (true, "hashtable"));
 }
