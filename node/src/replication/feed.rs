@@ -7,6 +7,7 @@ use korum_protocol::id::Epoch;
 use korum_protocol::map::PartitionId;
 use korum_protocol::rope::Rope;
 
+use super::answer::Degree;
 use super::effect::Effects;
 use super::link::{Link, Place};
 use super::message::{Body, Message, SERVICE_BYTES, USES_SINCE};
@@ -35,7 +36,8 @@ impl Feed<'_> {
             let message = Message { partition: self.partition, era: self.era, body };
             self.link.append_as(&message, effects.may_take_long());
         }
-        if let Some(changes) = self.parts.and_then(|id| self.keyspace.take_part_changes(id)) {
+        let has_room = || !self.link.is_short(Degree::Pressing);
+        if let Some(changes) = self.parts.and_then(|id| self.keyspace.take_part_changes(id, has_room())) {
             self.send(Body::Part { begins: false, bytes: &changes });
         }
         if self.parts.take_if(|id| !self.keyspace.has_parts(*id)).is_some() {

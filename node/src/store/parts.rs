@@ -11,6 +11,9 @@
 //! follows as an ordinary chunk that names the collection instead of holding it; until then the other node has the
 //! key as it was. If it is renamed meanwhile, so is the prefix. If it ends or is replaced, nothing more comes of it, and
 //! the chunk holds what is there then.
+//!
+//! A queue may get items behind the prefix faster than parts are sent, for ever. So a write that appends takes as many bytes
+//! of the next items along: the rest does not grow, and the copy is sent no more for that write than it will be when it is whole.
 
 use korum_protocol::rope::Rope;
 
@@ -39,6 +42,11 @@ const CHANGES_BYTES_MAX: usize = 16 << 20;
 const REMOVALS_LIMIT_PART: u64 = 64;
 /// The least that this comes to, bytes.
 const REMOVALS_BYTES_MIN: usize = 1 << 20;
+
+/// What the length of an item takes in a part, about, bytes.
+const LENGTH_BYTES: usize = 2;
+/// The most of short items that one command takes along for what was appended, bytes: about a millisecond of work.
+const ALONG_BYTES_MAX: usize = 1 << 20;
 
 /// How much is held at a time for a copy that is streamed.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +79,13 @@ pub enum Prefix {
     Items(usize),
     /// Of a stream, all blocks that do not begin behind this id; none yet.
     Blocks(Option<StreamId>),
+    /// All of a stream but some of the entries that are pending in its groups.
+    Pending {
+        /// Those up to this id were sent.
+        through: StreamId,
+        /// No greater id was pending when the groups were sent; the copy is told of all that happens since.
+        last: StreamId,
+    },
 }
 
 /// Which copying of a collection it is.
@@ -88,7 +103,11 @@ pub(super) struct Leaving {
     changes: Rope,
     /// Of that, what was copied for members that are removed, bytes.
     removals_bytes: usize,
-    removals_bytes_max: usize,
+    budget: Budget,
+    /// What was appended behind the prefix, and not made up for, bytes.
+    appended_bytes: usize,
+    /// From so many of them on the next items are taken along.
+    due_bytes: usize,
 }
 
 /// A collection of which some parts have arrived.
@@ -135,7 +154,9 @@ impl Keyspace {
             sent,
             changes: Rope::new(),
             removals_bytes: 0,
-            removals_bytes_max: budget.removals_bytes,
+            budget,
+            appended_bytes: 0,
+            due_bytes: budget.chunk_bytes,
         });
         Some(id)
     }
@@ -183,15 +204,22 @@ impl Keyspace {
         let value = self.table.get(slot).value();
         let (sent, is_last) = put_part(out, &leaving.key, value, leaving.sent, budget_bytes);
         fits(out.len()).then(|| {
-            leaving.sent = sent;
+            (leaving.sent, leaving.due_bytes) = (sent, leaving.budget.chunk_bytes);
             leaving.take_changes();
             is_last
         })
     }
 
-    /// What happened to the part that was sent, since this was last asked.
-    pub fn take_part_changes(&mut self, id: PartsId) -> Option<Rope> {
+    /// What happened to the part that was sent, since this was last asked; where the copy `has_room`, with the items that
+    /// make up for what was appended.
+    pub fn take_part_changes(&mut self, id: PartsId, has_room: bool) -> Option<Rope> {
         let leaving = self.leaving.iter_mut().find(|leaving| leaving.id == id)?;
+        if has_room
+            && leaving.appended_bytes >= leaving.due_bytes
+            && let Some(slot) = self.table.find(leaving.position, &leaving.key)
+        {
+            leaving.keep_up(self.table.get(slot).value());
+        }
         let changes = leaving.take_changes();
         (!changes.is_empty()).then_some(changes)
     }
@@ -300,8 +328,29 @@ impl Leaving {
         std::mem::take(&mut self.changes)
     }
 
+    /// Takes as many bytes of the next items into the prefix as were appended, about.
+    fn keep_up(&mut self, value: ValueRef<'_>) {
+        if let (ValueRef::Stream(stream), Prefix::Blocks(sent)) = (value, self.sent)
+            && stream.last_block() <= sent
+        {
+            self.appended_bytes = 0;
+            return;
+        }
+        let (mut part, chunk_bytes) = (Rope::new(), self.budget.chunk_bytes);
+        let (sent, is_all) =
+            put_part(&mut part, &self.key, value, self.sent, self.appended_bytes.min(ALONG_BYTES_MAX));
+        if part.len() > self.appended_bytes + chunk_bytes {
+            // It ends with a long item, for which nobody has asked the copy.
+            self.due_bytes = part.len();
+            return;
+        }
+        self.changes.append(&part);
+        self.appended_bytes = if is_all { 0 } else { self.appended_bytes.saturating_sub(part.len()) };
+        (self.sent, self.due_bytes) = (sent, chunk_bytes);
+    }
+
     fn has_changed_too_much(&self) -> bool {
-        self.changes.len() > CHANGES_BYTES_MAX || self.removals_bytes > self.removals_bytes_max
+        self.changes.len() > CHANGES_BYTES_MAX || self.removals_bytes > self.budget.removals_bytes
     }
 
     fn follow(&mut self, value: ValueRef<'_>, change: &Change<'_>) {
@@ -339,6 +388,8 @@ impl Leaving {
             (ValueRef::Stream(stream), Change::Stream(change), Prefix::Blocks(Some(sent))) => {
                 self.follow_stream(stream, change, sent);
             }
+            // What this makes of a pending entry that was not sent yet, its part will set right.
+            (ValueRef::Stream(_), Change::Stream(_), Prefix::Pending { .. }) => self.note(*change),
             // A change of another kind does nothing.
             _ => {}
         }
@@ -377,7 +428,10 @@ impl Leaving {
     fn follow_list(&mut self, list: ListRef<'_>, change: ListChange<'_>, sent: usize) {
         let (within, left) = match change {
             ListChange::PushFront { .. } => (Some(change), sent + 1),
-            ListChange::PushBack { .. } => (None, sent),
+            ListChange::PushBack { item } => {
+                self.appended_bytes += item.len() + LENGTH_BYTES;
+                (None, sent)
+            }
             ListChange::PopFront { count } => {
                 let count = count.min(sent);
                 ((count > 0).then_some(ListChange::PopFront { count }), sent - count)
@@ -405,15 +459,17 @@ impl Leaving {
         }
     }
 
-    /// Groups come with the last part; whatever is deleted is looked for in the prefix.
+    /// Groups come behind the last block; whatever is deleted is looked for in the prefix.
     fn follow_stream(&mut self, stream: &Stream, change: StreamChange<'_>, sent: StreamId) {
         let is_within = match change {
             StreamChange::Delete { .. } | StreamChange::Trim(_) | StreamChange::SetAccounts { .. } => true,
             // Only where nothing is left behind the prefix does it go there, or into a new block beside it.
-            StreamChange::Add { id, .. } => {
+            StreamChange::Add { id, fields } => {
                 let is_next = id > stream.last_id() && stream.last_block().is_none_or(|last| last <= sent);
                 if is_next {
                     self.sent = Prefix::Blocks(Some(id));
+                } else {
+                    self.appended_bytes += size_of_val(&id) + fields.encoded_bytes();
                 }
                 is_next
             }

@@ -3,14 +3,20 @@
 //! For: the next items of a collection, as the state of a collection of only these. Long ones are held on to, not copied.
 //! Not here: how far it was read, and what happens to it meanwhile (`store::parts`).
 
+use std::ops::RangeInclusive;
+
 use bytes::BufMut;
 use korum_protocol::rope::Rope;
 
-use super::COLLECTION;
 use super::codec::{put_key, put_varint};
 use super::state::put_deadlines;
+use super::{COLLECTION, Effect};
 use crate::store::parts::Prefix;
-use crate::store::{Item, Kind, ValueRef};
+use crate::store::xstream::{Deliveries, Ids, StreamChange, StreamId};
+use crate::store::{Change, Item, Kind, Source, Stream, ValueRef};
+
+/// What the delivery of one entry takes beside names, about, bytes.
+const DELIVERY_BYTES: usize = 32;
 
 /// Items, and their number.
 #[derive(Default)]
@@ -64,7 +70,7 @@ impl Items {
     }
 }
 
-/// Appends an effect that holds the items behind `sent`, until they take `budget_bytes` and at least one; nothing if
+/// Appends effects that hold the items behind `sent`, until they take `budget_bytes` and at least one; nothing if
 /// there is none. Returns what was sent then, and whether that is all. A hash, a set or a sorted set has to be a table.
 pub fn put_part(
     out: &mut Rope,
@@ -104,15 +110,56 @@ pub fn put_part(
             });
             (Kind::SortedSet, count, set.len())
         }
-        ValueRef::Stream(stream) => {
-            let after = if let Prefix::Blocks(after) = sent { after } else { None };
-            let (last, is_last) =
-                stream.parts_behind(after, budget_bytes, |head, tail| items.put_joined(head, tail));
-            items.write(key, Kind::Stream, out);
-            return (Prefix::Blocks(last), is_last);
-        }
+        ValueRef::Stream(stream) => return put_of_stream(out, key, stream, sent, budget_bytes),
     };
     debug_assert!(count > 0 || start >= len, "what is packed has no parts");
     items.write(key, kind, out);
     (Prefix::Items(start + count), start + count >= len)
+}
+
+/// Its blocks; when none is left its groups, with the first pending entries; then the other ones, as deliveries.
+fn put_of_stream(
+    out: &mut Rope,
+    key: &[u8],
+    stream: &Stream,
+    sent: Prefix,
+    budget_bytes: usize,
+) -> (Prefix, bool) {
+    let border = |from| stream.pending_border(from, budget_bytes, key.len() + DELIVERY_BYTES);
+    let (through, last) = if let Prefix::Pending { through, last } = sent {
+        let Some((from, through)) = through.next().and_then(|from| Some((from, border(from)?))) else {
+            return (sent, true);
+        };
+        put_deliveries(out, key, stream, from..=through);
+        (through, last)
+    } else {
+        let (mut items, after) =
+            (Items::default(), if let Prefix::Blocks(after) = sent { after } else { None });
+        let next = stream.block_parts(after, budget_bytes, |head, tail| items.put_joined(head, tail));
+        if next != after {
+            items.write(key, Kind::Stream, out);
+            return (Prefix::Blocks(next), false);
+        }
+        let through = border(StreamId::MIN).unwrap_or(StreamId::MAX);
+        stream.group_parts(through, |head, tail| items.put_joined(head, tail));
+        items.write(key, Kind::Stream, out);
+        (through, stream.last_pending().unwrap_or(StreamId::MIN))
+    };
+    (Prefix::Pending { through, last }, through >= last)
+}
+
+fn put_deliveries(out: &mut Rope, key: &[u8], stream: &Stream, range: RangeInclusive<StreamId>) {
+    for (name, group) in stream.groups() {
+        for (id, pending) in group.pending_from(*range.start()).take_while(|(id, _)| range.contains(id)) {
+            let ids = [id.to_bytes()];
+            let change = StreamChange::Deliver {
+                group: name,
+                consumer: &pending.consumer,
+                time_ms: pending.delivered_ms,
+                deliveries: Deliveries::Set(pending.count),
+                ids: Ids::new(&ids),
+            };
+            Effect::encode_change(key, &Change::Stream(change), &Source::none(), out);
+        }
+    }
 }

@@ -1,11 +1,13 @@
 //! Large collections in parts: what arrives is equal, in the same order, whatever changes meanwhile.
 
+use std::ops::Range;
+
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
 use super::*;
 use crate::store::edits::Edit;
-use crate::store::xstream::Fields;
+use crate::store::xstream::{Deliveries, Fields, Ids};
 use crate::store::{Collection, Item, Kind, Score, Source};
 
 const KEY: &[u8] = b"collection";
@@ -147,7 +149,7 @@ impl Pair {
             }
         }
         self.primary.check();
-        let changes = self.parts.and_then(|id| self.primary.take_part_changes(id));
+        let changes = self.parts.and_then(|id| self.primary.take_part_changes(id, !number.is_multiple_of(7)));
         if let Some(changes) = changes {
             self.take(false, &changes.into_bytes());
         }
@@ -204,6 +206,52 @@ fn a_part_is_as_large_as_it_should_be() {
         let sent = Pair::new(kind, before).copy(500, Vec::new(), 0);
         assert!((4..=240).contains(&sent), "{kind:?}: {sent} parts");
     }
+}
+
+#[test]
+fn a_copying_ends_although_far_more_is_appended_than_parts_hold() {
+    for (kind, what) in [(Kind::List, 11), (Kind::Stream, 15)] {
+        let appends = (0..48).cycle().map(|item| Edit { kind, what, item, number: 0 });
+        let alone = Pair::new(kind, appends.clone().take(1000).collect()).copy(200, Vec::new(), 0);
+        let events = appends.clone().map(Event::Edit).take(50_000).collect();
+        let beside = Pair::new(kind, appends.take(1000).collect()).copy(200, events, 100);
+        assert!(beside <= 2 * alone, "{kind:?}: {beside} parts, and {alone} where nothing is written");
+    }
+}
+
+/// Appends, deliveries and acknowledgements; now and then anything.
+fn edits_of_a_group(count: Range<usize>) -> impl Strategy<Value = Vec<Edit>> {
+    let what = prop_oneof![2 => Just(15), 2 => Just(5), 8 => Just(6), 2 => Just(7), 1 => any::<u8>()];
+    let edit = (what, 0..48u8).prop_map(|(what, item)| Edit { kind: Kind::Stream, what, item, number: 0 });
+    proptest::collection::vec(edit, count)
+}
+
+proptest! {
+    #[test]
+    fn pending_entries_arrive_a_few_at_a_time_although_they_are_claimed_and_acknowledged(
+        before in edits_of_a_group(200..300), events in edits_of_a_group(0..400), budget in 1..200usize, at_once in 0..6usize,
+    ) {
+        let begin = [(15, 4), (4, 0)].map(|(what, item)| Edit { kind: Kind::Stream, what, item, number: 0 });
+        let pair = Pair::new(Kind::Stream, begin.into_iter().chain(before).collect());
+        pair.copy(budget, events.into_iter().map(Event::Edit).collect(), at_once);
+    }
+}
+
+#[test]
+fn no_part_holds_all_that_is_pending_in_large_groups() {
+    let mut stream = Stream::default();
+    let ids: Vec<_> = (1..=3000).map(|ms| StreamId::new(ms, 0).to_bytes()).collect();
+    for (group, ids) in [(b"a", &ids[1000..]), (b"b", &ids[..]), (b"c", &ids[..1500])] {
+        let (consumer, deliveries, ids) = (b"one", Deliveries::More, Ids::new(ids));
+        stream.apply(&StreamChange::SetGroup { group, last_id: StreamId::MIN, entries_read: None });
+        stream.apply(&StreamChange::See { group, consumer, now_ms: 1, is_active: true });
+        stream.apply(&StreamChange::Deliver { group, consumer, time_ms: 1, deliveries, ids });
+    }
+    let mut pair = Pair::new(Kind::Stream, Vec::new());
+    let value = Value::Stream(Box::new(stream));
+    pair.primary.put_value(pair.primary.place(KEY), value, None, &mut Garbage::default());
+    let parts = pair.copy(4600, Vec::new(), 0);
+    assert!((60..=70).contains(&parts), "{parts} parts for 6500 entries, of which a hundred fit");
 }
 
 #[test]
@@ -301,6 +349,6 @@ fn long_items_arrive_in_their_places_and_neither_node_copies_them() {
         assert_eq!(state.long_items().count(), 1);
 
         pair.primary.put_value(pair.primary.place(KEY), value, None, &mut garbage);
-        assert_eq!(pair.copy(1 << 10, Vec::new(), 0), 4, "{kind:?}");
+        assert_eq!(pair.copy(1 << 10, Vec::new(), 0), 4 + usize::from(kind == Kind::Stream), "{kind:?}");
     }
 }

@@ -10,6 +10,7 @@
 //! pending    = for each, in order: id | index of its consumer | time | count
 //! ```
 
+use std::collections::BinaryHeap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -32,18 +33,19 @@ impl Stream {
     }
 
     /// Gives all parts, in order: of each its first bytes, and the rest, which may be long.
-    pub fn parts(&self, each: impl FnMut(&[u8], Item<'_>)) {
-        let _ = self.parts_behind(None, usize::MAX, each);
+    pub fn parts(&self, mut each: impl FnMut(&[u8], Item<'_>)) {
+        self.block_parts(None, usize::MAX, &mut each);
+        self.group_parts(StreamId::MAX, each);
     }
 
-    /// Gives the first part, the blocks behind that which begins with `after`, until they take `budget_bytes` and at
-    /// least one, and behind the last block all groups. Returns where to go on, and whether that was all.
-    pub fn parts_behind(
+    /// Gives the first part, and the blocks behind that which begins with `after`, until they take `budget_bytes` and at
+    /// least one. Returns where to go on.
+    pub fn block_parts(
         &self,
         after: Option<StreamId>,
         budget_bytes: usize,
         mut each: impl FnMut(&[u8], Item<'_>),
-    ) -> (Option<StreamId>, bool) {
+    ) -> Option<StreamId> {
         let mut part = Vec::new();
         put_id(&mut part, self.last_id);
         put_id(&mut part, self.max_deleted);
@@ -53,7 +55,7 @@ impl Stream {
         let (mut bytes, mut last) = (0, after);
         for (first, block) in self.blocks.range((from, Bound::Unbounded)) {
             if last != after && bytes >= budget_bytes {
-                return (last, false);
+                break;
             }
             part.clear();
             part.push(PART_BLOCK);
@@ -63,14 +65,49 @@ impl Stream {
             bytes += part.len() + rest.len();
             last = Some(*first);
         }
+        last
+    }
+
+    /// Gives the parts that stand behind the last block, with the entries that are pending `through` an id.
+    pub fn group_parts(&self, through: StreamId, mut each: impl FnMut(&[u8], Item<'_>)) {
+        let mut part = Vec::new();
         for (name, group) in self.groups() {
             part.clear();
             part.push(PART_GROUP);
             put_string(&mut part, name);
-            put_group(&mut part, group);
+            put_group(&mut part, group, through);
             each(&part, Item::Plain(&[]));
         }
-        (last, true)
+    }
+
+    /// The greatest id that is pending in any group.
+    #[must_use]
+    pub fn last_pending(&self) -> Option<StreamId> {
+        self.groups().filter_map(|(_, group)| Some(group.pending().next_back()?.0)).max()
+    }
+
+    /// The id through which the pending entries of all groups take `budget_bytes`, counted `from` one on: each `each_bytes`
+    /// and the names of its group and consumer. The last one if they take less; `None` if there is none.
+    #[must_use]
+    pub fn pending_border(&self, from: StreamId, budget_bytes: usize, each_bytes: usize) -> Option<StreamId> {
+        let (mut first, mut bytes) = (BinaryHeap::new(), 0);
+        for (name, group) in self.groups() {
+            for (id, pending) in group.pending_from(from) {
+                if bytes >= budget_bytes && first.peek().is_some_and(|&(last, _)| id >= last) {
+                    break;
+                }
+                let more = each_bytes + name.len() + pending.consumer.len();
+                first.push((id, more));
+                bytes += more;
+                while first.len() > 1
+                    && let Some(&(_, last)) = first.peek().filter(|(_, last)| bytes - last >= budget_bytes)
+                {
+                    first.pop();
+                    bytes -= last;
+                }
+            }
+        }
+        first.peek().map(|&(id, _)| id)
     }
 
     /// Adds what such a row of parts holds, behind what there is; whether it fits there.
@@ -158,7 +195,7 @@ impl Stream {
     }
 }
 
-fn put_group(out: &mut Vec<u8>, group: &Group) {
+fn put_group(out: &mut Vec<u8>, group: &Group, through: StreamId) {
     put_id(out, group.last_id);
     put_maybe(out, group.entries_read);
     put_number(out, group.consumers().len() as u64);
@@ -168,7 +205,7 @@ fn put_group(out: &mut Vec<u8>, group: &Group) {
         put_maybe(out, consumer.active_ms);
     }
     let names: Vec<&[u8]> = group.consumers().map(|(name, _)| name).collect();
-    for (id, pending) in group.pending() {
+    for (id, pending) in group.pending().take_while(|(id, _)| *id <= through) {
         let consumer = names.binary_search(&&pending.consumer[..]).unwrap_or_default();
         put_id(out, id);
         put_number(out, consumer as u64);
