@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 use super::answer::{Acknowledged, Degree};
 use super::credit::Balance;
 use super::message::Message;
-use super::outbox::{Outbox, written};
+use super::outbox::{Outbox, SHARED_FRAME_BYTES, written};
 use super::promise::Asker;
 use super::replay::Replay;
 use super::stopwatch::Stopwatch;
@@ -169,7 +169,9 @@ impl Link {
 
     /// The same; one that `is_lengthy` to apply goes as a large one, however short it is.
     pub fn append_as(&self, message: &Message<&Rope>, is_lengthy: bool) -> Place {
-        let is_large = is_lengthy || message.is_streamed() || message.size() >= self.large_bytes;
+        // Each write to a collection that is being streamed may bring a short message.
+        let large_bytes = if message.is_streamed() { SHARED_FRAME_BYTES } else { self.large_bytes };
+        let is_large = is_lengthy || message.size() >= large_bytes;
         // Before the lock is taken, for which workers wait: the system may take milliseconds to give so much memory.
         let frame = is_large.then(|| written(message));
         let mut outbox = lock(&self.outbox);
@@ -177,6 +179,7 @@ impl Link {
         let is_told = outbox.bytes(Lane::Small) > 0;
         let place = match frame {
             Some(frame) => outbox.append_frame(message, frame),
+            None if message.is_streamed() => outbox.append_large(message),
             None if outbox.follows_large(message.partition, self.acknowledged().large) => {
                 let place = outbox.append_large(message);
                 outbox.followers_credit.spend(place.position, message.size() as u64);
@@ -277,8 +280,7 @@ impl Link {
     pub fn overflows(&self) -> bool {
         let largest = || lock(&self.outbox).largest();
         let over = self.pending_in(Lane::Large).checked_sub(OVERFLOW_BYTES);
-        self.pending_in(Lane::Small) >= OVERFLOW_BYTES
-            || over.is_some_and(|over| largest().is_some_and(|it| it <= over))
+        self.pending_in(Lane::Small) >= OVERFLOW_BYTES || over.is_some_and(|over| largest() <= over)
     }
 
     /// Has the peer room for a large write? If not, [`Self::grant`] tells when it has.

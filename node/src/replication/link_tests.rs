@@ -151,6 +151,18 @@ fn streams_go_beside_what_clients_wait_for() {
 }
 
 #[test]
+fn short_parts_share_a_frame_but_not_one_that_a_worker_would_apply() {
+    let (link, mut rope) = (link(), Rope::new());
+    rope.extend_from_slice(b"changes");
+    let part = Message { partition: 7, era: Epoch(1), body: Body::Part { begins: false, bytes: &rope } };
+    let frames = || std::iter::from_fn(|| link.try_take_large()).map(|(last, _)| last).collect::<Vec<_>>();
+    (0..100).for_each(|_| _ = [link.append(&part), append(&link, 7, 10)]);
+    assert_eq!(frames(), [200]);
+    _ = [append(&link, 7, 10), link.append(&part), link.append(&part)];
+    assert_eq!(frames(), [201, 203]);
+}
+
+#[test]
 fn a_large_message_waits_for_the_small_ones_before_it_and_for_no_others() {
     let link = link();
     append(&link, 7, 1);

@@ -20,7 +20,7 @@ use super::replay::{Replay, Salvage};
 /// for a replay as a whole, with room for up to twice as many.
 pub(super) const FRAME_BYTES: usize = IN_FLIGHT_BYTES_MAX / 4;
 /// The same, for small messages of the large lane.
-const SHARED_FRAME_BYTES: usize = 16 << 10;
+pub(super) const SHARED_FRAME_BYTES: usize = 16 << 10;
 
 /// Both lanes.
 #[derive(Default)]
@@ -34,6 +34,8 @@ pub(super) struct Outbox {
     small_in_flight: InFlight,
     large: VecDeque<LargeFrame>,
     large_bytes: usize,
+    /// Positions and bytes of those among them that share with none, and are longer than all behind them.
+    longest: VecDeque<(u64, usize)>,
     large_last: u64,
     large_in_flight: InFlight,
     salvage: Salvage,
@@ -58,6 +60,8 @@ struct LargeFrame {
     messages: Rope,
     /// All of them are of streams, which begin anew after a break.
     is_streamed: bool,
+    /// The first one is, so the peer applies them aside.
+    goes_aside: bool,
 }
 
 pub(super) fn written(message: &Message<&Rope>) -> Rope {
@@ -87,20 +91,28 @@ impl Outbox {
         let (last, after) = (self.large_last, self.small_last);
         self.in_large.insert(message.partition, last);
         self.large_bytes += messages.len();
-        self.large.push_back(LargeFrame { last, after, messages, is_streamed: message.is_streamed() });
+        if messages.len() >= SHARED_FRAME_BYTES {
+            self.longest.truncate(self.longest.partition_point(|&(_, bytes)| bytes > messages.len()));
+            self.longest.push_back((last, messages.len()));
+        }
+        let is_streamed = message.is_streamed();
+        self.large.push_back(LargeFrame { last, after, messages, is_streamed, goes_aside: is_streamed });
         Place { lane: Lane::Large, position: last }
     }
 
-    /// Appends a small message that must not overtake a large one.
+    /// Appends a small message that must not overtake a large one, or is of a stream.
     pub fn append_large(&mut self, message: &Message<&Rope>) -> Place {
-        let has_room = |frame: &&mut LargeFrame| frame.messages.len() < SHARED_FRAME_BYTES;
+        let has_room = |frame: &&mut LargeFrame| {
+            frame.messages.len() < SHARED_FRAME_BYTES && (frame.goes_aside || !message.is_streamed())
+        };
         let Some(frame) = self.large.back_mut().filter(has_room) else {
             return self.append_frame(message, written(message));
         };
         self.large_last += 1;
         let before = frame.messages.len();
         message.encode(&mut frame.messages);
-        (frame.last, frame.after, frame.is_streamed) = (self.large_last, self.small_last, false);
+        (frame.last, frame.after) = (self.large_last, self.small_last);
+        frame.is_streamed &= message.is_streamed();
         self.large_bytes += frame.messages.len() - before;
         self.in_large.insert(message.partition, self.large_last);
         Place { lane: Lane::Large, position: self.large_last }
@@ -134,6 +146,7 @@ impl Outbox {
     pub fn take_large(&mut self, small_taken: u64) -> Option<(u64, Rope)> {
         let mut frame = self.large.pop_front_if(|frame| frame.after <= small_taken)?;
         self.large_bytes -= frame.messages.len();
+        self.longest.pop_front_if(|(last, _)| *last == frame.last);
         if frame.is_streamed || frame.messages.len() > IN_FLIGHT_BYTES_MAX {
             return Some((frame.last, frame.messages));
         }
@@ -157,6 +170,7 @@ impl Outbox {
         let large = self.large.drain(..).filter(|frame| !frame.is_streamed).map(|frame| frame.messages);
         sent.chain(small).chain(large).for_each(|frame| self.salvage.add(frame));
         (self.small_bytes, self.large_bytes) = (0, 0);
+        self.longest.clear();
         self.salvage.take(partition)
     }
 
@@ -168,9 +182,9 @@ impl Outbox {
         }
     }
 
-    /// The longest frame of the large lane, bytes.
-    pub fn largest(&self) -> Option<usize> {
-        self.large.iter().map(|frame| frame.messages.len()).max()
+    /// The longest frame of the large lane, bytes; those that messages share count nothing.
+    pub fn largest(&self) -> usize {
+        self.longest.front().map_or(0, |&(_, bytes)| bytes)
     }
 
     /// The last message that was appended to each lane.

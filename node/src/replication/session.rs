@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use korum_protocol::id::{Incarnation, NodeId};
+use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::rope::Rope;
 use rand::RngExt;
 use smallvec::SmallVec;
@@ -24,6 +25,9 @@ use crate::executor::worker_number;
 use crate::net::peer::{Backoff, Cutter, FrameReader, FrameWriter, PeerConnection, Purpose, dial};
 use crate::node::Node;
 
+/// Short frames of the large lane that are written before other tasks have their turn, bytes: in one of theirs they may append
+/// hundreds of kilobytes.
+const TURN_BYTES: usize = 1 << 20;
 /// Frame kind: messages of a primary.
 pub(super) const MESSAGES: u8 = 1;
 /// Frame kind: messages of a primary that came by the large lane.
@@ -107,7 +111,7 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
     let mut large = Cutter::new(1);
     let mut written = Place { lane: Lane::Small, position: 0 };
     let (mut large_written, mut large_last) = (Place { lane: Lane::Large, position: 0 }, 0);
-    let mut held_until = None;
+    let (mut held_until, mut in_turn) = (None, 0);
     loop {
         let small = link.try_take();
         let is_idle = small.is_none();
@@ -140,7 +144,11 @@ async fn write_messages(node: &Arc<Node>, link: &Arc<Link>, writer: &mut FrameWr
             node.discard(garbage);
             link.note_written(large_written, count);
             node.stats.of(worker_number()).add(Counter::ReplicationBytesOut, count as u64);
-            tokio::task::yield_now().await;
+            in_turn += count;
+            if count >= PIECE_BYTES || in_turn >= TURN_BYTES {
+                in_turn = 0;
+                tokio::task::yield_now().await;
+            }
         } else if is_idle {
             writer.flush().await.map_err(text)?;
             match held_until {
