@@ -37,6 +37,10 @@ pub struct Stream {
     pub is_awaited: bool,
     /// A command, an expiry or an eviction has met it.
     holds_up: bool,
+    /// It has a copy, which may lack little.
+    may_be_repaired: bool,
+    /// Of its partition, as a power of two.
+    size: u32,
 }
 
 impl Stream {
@@ -50,6 +54,8 @@ impl Stream {
             needs_room: copy.may_wait_for_room() && !keyspace.is_empty(),
             is_awaited: copy.is_required,
             holds_up: copy.has_held_up,
+            may_be_repaired: !copy.is_new,
+            size: keyspace.memory_bytes().max(SLICE_BYTES).ilog2(),
         })
     }
 
@@ -105,6 +111,14 @@ impl Pace {
     }
 }
 
+/// What has been sent since the last pause.
+#[derive(Default)]
+struct Slice {
+    bytes: usize,
+    /// Clients wait for some of it.
+    has_awaited: bool,
+}
+
 /// All streams of a node.
 pub struct Streams {
     pace: Pace,
@@ -121,11 +135,12 @@ impl Streams {
         Self { pace, questions: Questions::default(), waiting: Vec::new() }
     }
 
-    /// These wait, and no others; those that clients wait for are served first.
+    /// These wait, and no others; those that clients wait for are served first, then those that are soon done:
+    /// behind a large one, all would be a copy short for as long as it takes.
     pub fn replace(&mut self, waiting: Vec<Stream>) {
         self.pace.window.forget_broken();
         self.waiting = waiting;
-        self.waiting.sort_by_key(|stream| (!stream.is_awaited, !stream.holds_up));
+        self.waiting.sort_by_key(|it| (!it.is_awaited, !it.holds_up, !it.may_be_repaired, it.size));
     }
 
     /// Nobody is known to wait.
@@ -157,16 +172,27 @@ impl Streams {
         self.questions.hear(now, |link, sent| self.pace.note(link, &sent, false));
     }
 
-    /// Sends a repair or a chunk to each copy that has room for it, until the slice is full. True if clients wait for some of that.
+    /// Sends repairs and chunks to the copies that have room for them, in turns, until the slice is full. True if clients wait
+    /// for some of that.
     pub fn send_slice(&mut self, node: &Arc<Node>) -> bool {
         self.pace.throttle.limit(node.config().rebalance.bytes_per_second);
         let now = node.clock().now();
         self.pace.throttle.refill(now);
         self.hear(now);
-        let (mut bytes, mut has_awaited) = (0, false);
+        let mut slice = Slice::default();
+        loop {
+            let before = slice.bytes;
+            self.send_to_each(node, now, &mut slice);
+            if slice.bytes == before || slice.bytes >= SLICE_BYTES {
+                return slice.has_awaited;
+            }
+        }
+    }
+
+    fn send_to_each(&mut self, node: &Arc<Node>, now: Tick, slice: &mut Slice) {
         self.waiting.retain(|stream| {
             let Stream { partition: id, link, needs_room, is_awaited, .. } = stream;
-            if bytes >= SLICE_BYTES || !self.pace.has_room(stream) {
+            if slice.bytes >= SLICE_BYTES || !self.pace.has_room(stream) {
                 return true;
             }
             if *needs_room && self.questions.is_refused(*id, link) {
@@ -179,18 +205,17 @@ impl Streams {
             let fits = |length| {
                 let asks = *needs_room && length >= ASKING_BYTES_MIN && link.needs_promise(length);
                 if asks {
-                    bytes += length;
+                    slice.bytes += length;
                     self.questions.ask(node, stream, length);
                 }
                 !asks
             };
             if let Some(sent) = stream.send(node, &mut held, fits) {
-                bytes += sent.bytes;
-                has_awaited |= is_awaited;
+                slice.bytes += sent.bytes;
+                slice.has_awaited |= is_awaited;
                 self.pace.note(link, &sent, *is_awaited);
             }
             stream.is_waiting(&held)
         });
-        has_awaited
     }
 }
