@@ -7,7 +7,7 @@ use korum_node::admin::{log, notify};
 use korum_node::config::{Action, Config};
 use korum_node::env::Clock;
 use korum_node::server::{self, ServerError};
-use korum_node::store::allocator::{Allocator, start_pager};
+use korum_node::store::allocator::{Allocator, share_gaps, start_pager};
 use korum_node::store::limit::choose_pages;
 
 #[cfg(feature = "sim")]
@@ -47,6 +47,7 @@ fn run(config: Config) -> ExitCode {
 
 fn serve(config: Config) -> Result<(), ServerError> {
     choose_pages(config.limits.maxmemory);
+    share_gaps(config.limits.threads.into());
     start_pager()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let outcome = runtime.block_on(server::run(config, Clock::system(), |_| notify::tell(notify::READY)));

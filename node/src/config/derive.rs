@@ -8,6 +8,12 @@ use std::path::PathBuf;
 
 use super::{AuthClients, CLUSTER_PORT_OFFSET, Config, ConfigError, PEER_PORT_OFFSET};
 
+/// Under a memory limit there is by default one worker for so many bytes of it at most: each has pages and buffers of its own.
+const THREAD_BYTES: u64 = 16 << 20;
+/// But so many, if there are the cores.
+const THREADS_MIN: u64 = 2;
+const THREADS_MAX: u64 = 1024;
+
 /// Fills in what was not `given` (by flag name), from the rest and from `variable` (the environment).
 pub fn complete(
     config: &mut Config,
@@ -39,9 +45,15 @@ pub fn complete(
     }
     if !given.contains("threads") {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        config.limits.threads = u16::try_from(cores.min(1024)).unwrap_or(1);
+        config.limits.threads = default_threads(cores, config.limits.maxmemory);
     }
     Ok(())
+}
+
+/// With a limit of so many bytes; 0 is none.
+pub(super) fn default_threads(cores: usize, limit: u64) -> u16 {
+    let most = if limit == 0 { THREADS_MAX } else { (limit / THREAD_BYTES).clamp(THREADS_MIN, THREADS_MAX) };
+    most.min(cores as u64) as u16
 }
 
 /// What follows from a port that is off is off too.

@@ -239,3 +239,9 @@ proptest::proptest! {
         let _ = SETTINGS[index].read(&mut config, &text);
     }
 }
+
+#[test]
+fn a_small_limit_has_fewer_workers_than_cores_by_default() {
+    let threads = |(cores, mib): (usize, u64)| super::derive::default_threads(cores, mib << 20);
+    assert_eq!([(64, 0), (64, 4096), (64, 128), (64, 8), (1, 128)].map(threads), [64, 64, 8, 2, 1]);
+}

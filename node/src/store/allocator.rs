@@ -34,10 +34,10 @@ use super::near::LINE_BYTES;
 
 /// How long free pages are kept, ms. The crate has no name for this option, which comes before one that it names.
 const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
-/// How many pages with gaps a thread keeps for itself, of each size (`page_max_reclaim` in mimalloc.h, version 3).
-const PAGES_KEPT: mi_option_t = 41;
-/// So many: enough that most of what a thread frees needs no atomic operation.
-const PAGES_KEPT_MAX: std::ffi::c_long = 8;
+/// How many pages of each size a thread keeps for itself, and how many all workers may together: enough that most of what a
+/// single one frees needs no atomic operation. Pages with gaps, and full ones (`page_max_reclaim` and `page_full_retain` in
+/// mimalloc.h, version 3).
+const PAGES_KEPT: [(mi_option_t, usize); 2] = [(41, 8), (36, 2)];
 
 /// Longer allocations are of the pool, bytes: so are all strings that do not lie in their entries, or nearly.
 const TINY_BYTES_MAX: usize = 512;
@@ -216,11 +216,13 @@ pub fn tidy() {
 }
 
 /// Lets any thread fill the gaps that another one leaves. Else `gather` copies into fresh pages, and a fifth more is
-/// resident until it has emptied the old ones.
+/// resident until it has emptied the old ones. To be called before the `workers` begin.
 #[expect(unsafe_code, reason = "no crate has a safe face for it")]
-pub fn share_gaps() {
-    // SAFETY: it writes a number that the allocator reads when it needs it.
-    unsafe { mi_option_set(PAGES_KEPT, PAGES_KEPT_MAX) }
+pub fn share_gaps(workers: usize) {
+    for (option, pages) in PAGES_KEPT {
+        // SAFETY: it writes a number that the allocator reads when it needs it.
+        unsafe { mi_option_set(option, (pages / workers.max(1)) as std::ffi::c_long) }
+    }
 }
 
 #[cfg(test)]

@@ -46,7 +46,6 @@ const HURRY: u32 = 8;
 
 /// Gathers whenever that gives memory back. Runs until the task is dropped.
 pub async fn run(node: Arc<Node>) {
-    allocator::share_gaps();
     let (mut again, mut took) = (Again::new(node.clock().now()), PAUSE);
     // Buffers come and go: after a round in vain only more waste than that had is news, unless memory is short.
     let (mut in_vain, mut lasting_gaps) = (0, 0);

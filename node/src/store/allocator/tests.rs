@@ -130,9 +130,9 @@ fn sizes_fit_and_lose_little() {
 fn the_options_are_those_that_are_meant() {
     // SAFETY: it reads a number.
     let get = |option| unsafe { libmimalloc_sys::mi_option_get(option) };
-    let (delay_ms, kept) = (get(PURGE_DELAY), [PAGES_KEPT, PAGES_KEPT + 1].map(get));
-    assert!([[-1, 32], [PAGES_KEPT_MAX, 32]].contains(&kept), "{kept:?}");
-    assert_eq!(delay_ms, 1000);
+    // Known by the defaults of those behind them, which nobody sets.
+    assert_eq!(PAGES_KEPT.map(|(option, _)| get(option + 1)), [32, 4]);
+    assert_eq!(get(PURGE_DELAY), 1000);
 }
 
 #[test]
