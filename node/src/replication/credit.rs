@@ -55,6 +55,11 @@ impl Pause {
         self.since.is_some_and(|since| now.since(since) < PAUSE_MAX)
     }
 
+    /// Did they wait at its last word?
+    pub fn was_on(&self) -> bool {
+        self.was_on
+    }
+
     /// The replica grants so many bytes. True if writes that wait may go on.
     pub fn note(&mut self, granted: Option<u64>, now: Tick) -> bool {
         self.since = (granted == Some(0)).then(|| self.since.unwrap_or(now));

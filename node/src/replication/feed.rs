@@ -9,12 +9,17 @@ use korum_protocol::rope::Rope;
 
 use super::answer::Degree;
 use super::effect::Effects;
-use super::link::{Link, Place};
+use super::link::{Lane, Link, Place};
 use super::message::{Body, Message, SERVICE_BYTES, USES_SINCE};
 use super::primary::{Piece, Sent, told};
 use super::progress::Progress;
+use super::promise::ASKING_BYTES_MIN;
 use crate::store::parts::{Budget, PartsId};
 use crate::store::{HashPosition, HashRange, Keyspace};
+
+/// While so much waits to be written no write takes items along, bytes: far below what fills a lane, so that they alone
+/// never keep writes waiting.
+const ALONG_PENDING_BYTES: usize = 4 << 20;
 
 /// A stream, under its partition's lock.
 pub(super) struct Feed<'a> {
@@ -36,8 +41,8 @@ impl Feed<'_> {
             let message = Message { partition: self.partition, era: self.era, body };
             self.link.append_as(&message, effects.may_take_long());
         }
-        let has_room = || !self.link.is_short(Degree::Pressing);
-        if let Some(changes) = self.parts.and_then(|id| self.keyspace.take_part_changes(id, has_room())) {
+        let fits = |bytes| takes_along(self.link, bytes);
+        if let Some(changes) = self.parts.and_then(|id| self.keyspace.take_part_changes(id, fits)) {
             self.send(Body::Part { begins: false, bytes: &changes });
         }
         if self.parts.take_if(|id| !self.keyspace.has_parts(*id)).is_some() {
@@ -125,4 +130,12 @@ impl Feed<'_> {
     fn send(&self, body: Body<&Rope>) -> Place {
         self.link.append(&Message { partition: self.partition, era: self.era, body })
     }
+}
+
+/// May a write take so many bytes of a queue's next items along? No window counts those, and nobody asks for their room.
+fn takes_along(link: &Link, bytes: usize) -> bool {
+    link.pending_in(Lane::Large) < ALONG_PENDING_BYTES
+        && !link.is_short(Degree::Pressing)
+        && !link.was_paused()
+        && (bytes < ASKING_BYTES_MIN || !link.needs_promise(bytes))
 }

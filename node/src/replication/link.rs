@@ -302,6 +302,12 @@ impl Link {
         lock(&self.outbox).pause.is_on(now)
     }
 
+    /// The same at its last word, for those who have no clock.
+    #[must_use]
+    pub(super) fn was_paused(&self) -> bool {
+        lock(&self.outbox).pause.was_on()
+    }
+
     /// The peer grants so many bytes beyond what it has acknowledged. Short writes wait here as copies, so they get no more
     /// than this node can spare itself (`own`). True if writes that wait may go on.
     pub fn grant(&self, credit: Option<u64>, own: Option<u64>, now: Tick) -> bool {

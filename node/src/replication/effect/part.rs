@@ -148,10 +148,13 @@ fn put_of_stream(
     (Prefix::Pending { through, last }, through >= last)
 }
 
+/// What one read has delivered is one effect.
 fn put_deliveries(out: &mut Rope, key: &[u8], stream: &Stream, range: RangeInclusive<StreamId>) {
     for (name, group) in stream.groups() {
-        for (id, pending) in group.pending_from(*range.start()).take_while(|(id, _)| range.contains(id)) {
-            let ids = [id.to_bytes()];
+        let mut all = group.pending_from(*range.start()).take_while(|(id, _)| range.contains(id)).peekable();
+        while let Some((id, pending)) = all.next() {
+            let alike = std::iter::from_fn(|| all.next_if(|(_, next)| *next == pending)).map(|(id, _)| id);
+            let ids: Vec<_> = std::iter::once(id).chain(alike).map(StreamId::to_bytes).collect();
             let change = StreamChange::Deliver {
                 group: name,
                 consumer: &pending.consumer,

@@ -6,8 +6,13 @@ use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
 use super::*;
+use crate::store::collection::Change;
 use crate::store::edits::Edit;
-use crate::store::xstream::{Deliveries, Fields, Ids};
+use crate::store::hash::HashChange;
+use crate::store::list::ListChange;
+use crate::store::set::SetChange;
+use crate::store::sorted_set::SortedSetChange;
+use crate::store::xstream::{Deliveries, Fields, Ids, Stream, StreamChange};
 use crate::store::{Collection, Item, Kind, Score, Source};
 
 const KEY: &[u8] = b"collection";
@@ -149,7 +154,8 @@ impl Pair {
             }
         }
         self.primary.check();
-        let changes = self.parts.and_then(|id| self.primary.take_part_changes(id, !number.is_multiple_of(7)));
+        let changes =
+            self.parts.and_then(|id| self.primary.take_part_changes(id, |_| !number.is_multiple_of(7)));
         if let Some(changes) = changes {
             self.take(false, &changes.into_bytes());
         }
@@ -217,6 +223,55 @@ fn a_copying_ends_although_far_more_is_appended_than_parts_hold() {
         let beside = Pair::new(kind, appends.take(1000).collect()).copy(200, events, 100);
         assert!(beside <= 2 * alone, "{kind:?}: {beside} parts, and {alone} where nothing is written");
     }
+}
+
+/// A list of these items, of which a first part has left.
+struct Queue {
+    keyspace: Keyspace,
+    id: PartsId,
+}
+
+impl Queue {
+    fn of(lengths: impl IntoIterator<Item = usize>) -> Self {
+        let mut queue = Self { keyspace: Keyspace::new(7), id: PartsId(0) };
+        lengths.into_iter().for_each(|length| queue.push(length));
+        let position = queue.keyspace.hash_position(KEY);
+        queue.id = queue.keyspace.begin_parts(position, Budget::of_chunks(100)).expect("a large list");
+        queue.keyspace.read_part(queue.id, 100, &mut Rope::new(), |_| true);
+        queue
+    }
+
+    fn push(&mut self, length: usize) {
+        let item = vec![b'x'; length];
+        let change = Change::List(ListChange::PushBack { item: Item::from(&item[..]) });
+        self.keyspace.change_collection(self.keyspace.place(KEY), &change, &mut Garbage::default());
+    }
+
+    /// The bytes that a write takes along which appends `length`, where there is `room`.
+    fn along(&mut self, length: usize, room: usize) -> usize {
+        self.push(length);
+        self.keyspace.take_part_changes(self.id, |bytes| bytes <= room).map_or(0, |changes| changes.len())
+    }
+}
+
+#[test]
+fn what_found_no_room_is_made_up_for_by_several_writes() {
+    let mut queue = Queue::of(vec![1000; 5000]);
+    assert!((0..2500).all(|_| queue.along(1000, 0) == 0));
+    let kib = [(); 4].map(|()| queue.along(1000, usize::MAX) >> 10);
+    assert!(matches!(kib, [1024..=1026, 1024..=1026, 390..=405, 0..=2]), "{kib:?}");
+}
+
+#[test]
+fn a_long_item_is_taken_along_when_as_much_was_appended_and_it_fits() {
+    let first_along = |room| {
+        let mut queue = Queue::of([200, 100_000, 200]);
+        (1..=1000).find(|_| queue.along(998, room) > 0)
+    };
+    assert!(matches!(first_along(usize::MAX), Some(100..=102)));
+    assert_eq!(first_along(100_000), None);
+    // What is wanted fits, but not the part with its last item.
+    assert_eq!(first_along(101_100), None);
 }
 
 /// Appends, deliveries and acknowledgements; now and then anything.
