@@ -58,7 +58,8 @@ impl Shares {
                 let (Some(primary), Some(mut held)) = (primary, node.store().try_lock(id)) else { continue };
                 held.spare_the_count();
                 let bytes = held.keyspace.memory_bytes();
-                if held.keyspace.is_empty() && !view.row(id).holders.contains(&me) {
+                let has_nothing = held.keyspace.is_empty() && held.keyspace.arriving_key().is_none();
+                if has_nothing && !view.row(id).holders.contains(&me) {
                     continue;
                 }
                 let kept = policy.filter(|_| bytes > outsized).map_or(0.0, |it| it.kept_part(&held.keyspace));
