@@ -73,7 +73,8 @@ impl Table {
 
     /// A client wants to be told of all keys with a prefix.
     pub fn want(&mut self, prefix: &[u8], id: u64) {
-        let prefix = Bytes::copy_from_slice(prefix);
+        let known = self.prefixes.get_key_value(prefix).map(|(known, _)| known.clone());
+        let prefix = known.unwrap_or_else(|| Bytes::copy_from_slice(prefix));
         self.prefixes.entry(prefix.clone()).or_default().insert(id);
         self.wanted.entry(id).or_default().insert(prefix);
     }
