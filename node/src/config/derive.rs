@@ -12,7 +12,8 @@ use super::{AuthClients, CLUSTER_PORT_OFFSET, Config, ConfigError, PEER_PORT_OFF
 const THREAD_BYTES: u64 = 16 << 20;
 /// But so many, if there are the cores.
 const THREADS_MIN: u64 = 2;
-const THREADS_MAX: u64 = 1024;
+/// The most that can be set: a guard against a slip of the hand.
+pub(super) const THREADS_MAX: u64 = 1024;
 
 /// Fills in what was not `given` (by flag name), from the rest and from `variable` (the environment).
 pub fn complete(

@@ -16,6 +16,7 @@ use korum_protocol::map::{DATABASES_MAX, LossPolicy};
 use korum_protocol::peer::frame::{VERSION, VERSION_MIN};
 
 use super::allowed::Allowed;
+use super::derive::THREADS_MAX;
 use super::form::*;
 use super::live::POLICIES;
 use super::value::*;
@@ -240,7 +241,7 @@ settings! {
     limits.lua_time_limit "lua-time-limit" Millis live (duration(1, LONG)) "End a script that runs for longer";
     limits.backlog "repl-backlog-size" One live (bytes(0, i64::MAX as u64)) "Memory for what brings a copy that was away up to date, a sixteenth of maxmemory at most; 0: it is streamed";
     limits.databases "databases" One (number(1, u64::from(DATABASES_MAX))) "Databases that clients choose from with SELECT";
-    limits.threads "threads" One (number(1, 1024)) "Worker threads: one per core unless given, and one per 16mb of maxmemory at most";
+    limits.threads "threads" One (number(1, THREADS_MAX)) "Worker threads. Unless given: one per core, but beyond two only one per 16mb of maxmemory at the start";
     limits.adaptive_threads "adaptive-threads" Switch live (yes_no) "Move connections from overloaded workers to idle ones, and to fewer workers while they lack processors";
     limits.request_timeout "request-timeout" One live (duration(10, HOUR)) "Longest wait of a request for other nodes; a second more for every 8 MB that it carries";
 

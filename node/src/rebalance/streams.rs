@@ -39,8 +39,8 @@ pub struct Stream {
     holds_up: bool,
     /// It has a copy, which may lack little.
     may_be_repaired: bool,
-    /// Of its partition, as a power of two.
-    size: u32,
+    /// The bytes of its partition are about 2 to the power of this.
+    magnitude: u32,
 }
 
 impl Stream {
@@ -55,7 +55,7 @@ impl Stream {
             is_awaited: copy.is_required,
             holds_up: copy.has_held_up,
             may_be_repaired: !copy.is_new,
-            size: keyspace.memory_bytes().max(SLICE_BYTES).ilog2(),
+            magnitude: keyspace.memory_bytes().max(SLICE_BYTES).ilog2(),
         })
     }
 
@@ -140,7 +140,7 @@ impl Streams {
     pub fn replace(&mut self, waiting: Vec<Stream>) {
         self.pace.window.forget_broken();
         self.waiting = waiting;
-        self.waiting.sort_by_key(|it| (!it.is_awaited, !it.holds_up, !it.may_be_repaired, it.size));
+        self.waiting.sort_by_key(|it| (!it.is_awaited, !it.holds_up, !it.may_be_repaired, it.magnitude));
     }
 
     /// Nobody is known to wait.

@@ -157,7 +157,7 @@ impl Hash {
         }
     }
 
-    /// Gives a field a value and no deadline; one that `is_new` is not searched for.
+    /// Gives a field a value and no deadline; one that `is_new` is not searched for, and is there twice if it was not new.
     pub fn set(&mut self, field: &[u8], value: Item<'_>, is_new: bool) {
         self.set_deadline(field, None);
         if let Form::Packed(items) = &mut self.form

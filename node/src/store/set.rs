@@ -174,7 +174,7 @@ impl Set {
         self.keep(member.into(), false);
     }
 
-    /// The same of an item, which is not searched for if it `is_new`.
+    /// The same of an item, which is not searched for if it `is_new`, and is there twice if it was not new.
     pub fn keep(&mut self, item: Item<'_>, is_new: bool) {
         let member = item.bytes();
         if let Form::Integers(integers) = &mut self.0 {

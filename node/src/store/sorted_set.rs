@@ -230,7 +230,7 @@ impl SortedSet {
         self.keep(member.into(), score, false);
     }
 
-    /// The same of an item, which is not searched for if it `is_new`.
+    /// The same of an item, which is not searched for if it `is_new`, and is there twice if it was not new.
     pub fn keep(&mut self, item: Item<'_>, score: Score, is_new: bool) {
         let member = item.bytes();
         if let Form::Packed(packed) = &mut self.0 {
