@@ -105,6 +105,18 @@ fn a_client_is_spared_its_own_changes_at_all_nodes() {
 }
 
 #[test]
+fn who_only_listens_drops_what_it_kept_before_all_nodes_told() {
+    let _alone = alone();
+    let cluster = Cluster::start(3);
+    let mut cache = Cache::new(cluster.client(0), " BCAST");
+    cache.kept.insert("key".to_owned(), "read through another connection".to_owned());
+    wait::so("everything is said to be outdated", || {
+        cache.call("PING");
+        cache.kept.is_empty()
+    });
+}
+
+#[test]
 fn rows_tell_caches_of_what_they_write_and_of_nothing_else() {
     let _alone = alone();
     let cluster = Cluster::start(3);

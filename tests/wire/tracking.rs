@@ -59,6 +59,10 @@ fn refusals_are_those_of_redis() {
             "+OK|-ERR Prefix 'p:a' overlaps with an existing prefix 'p:'. Prefixes for a single client must not overlap.|\
              +OK|*6|$5|flags|*2|$2|on|$5|bcast|$8|redirect|:0|$8|prefixes|*2|$2|p:|$2|q:|",
         ),
+        (
+            "CLIENT TRACKING off\nCLIENT TRACKING on BCAST\nCLIENT TRACKINGINFO",
+            "+OK|+OK|*6|$5|flags|*2|$2|on|$5|bcast|$8|redirect|:0|$8|prefixes|*1|$0||",
+        ),
     ] {
         assert_eq!(talk(&server, request, expected), expected, "{request}");
     }

@@ -223,7 +223,6 @@ fn info(session: &Session, me: &Client, registry: &Registry, reply: &mut ReplyWr
     reply.integer(me.redirect());
     reply.bulk(b"prefixes");
     let prefixes = registry.tracker.prefixes(me);
-    let prefixes: Vec<_> = prefixes.iter().filter(|prefix| !prefix.is_empty()).collect();
     reply.array(prefixes.len());
     prefixes.iter().for_each(|prefix| reply.bulk(prefix));
 }

@@ -292,12 +292,20 @@ impl Tracker {
     }
 
     /// Another node tells this one from now on, through one of its connections. True if it was another one until now, on
-    /// which something may be left unread.
+    /// which something may be left unread. If it was none, its changes have passed the clients with `BCAST`.
     #[must_use]
     pub fn confirm(&self, peer: NodeId, request: u64, connection: u64) -> bool {
-        let mut confirmed = self.confirmed();
-        request == self.request()
-            && confirmed.insert(peer, connection).is_some_and(|before| before != connection)
+        let State { clients, is_reminder_due, .. } = &mut *self.state();
+        if request != self.request() {
+            return false;
+        }
+        if let Some(before) = self.confirmed().insert(peer, connection) {
+            return before != connection;
+        }
+        for tracked in clients.values_mut().filter(|it| it.client.has_flag(Flag::TrackingAll)) {
+            (tracked.cache, *is_reminder_due) = (Cache::Passed, true);
+        }
+        false
     }
 
     /// A connection from another node has ended. True if this node was told through it.
