@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::{Connection, Reply};
-use korum_tests::harness::wait::Ends;
+use korum_tests::harness::wait::{self, Ends};
 
 use crate::size;
 
@@ -150,4 +150,39 @@ fn large_collections_are_copied_to_a_joining_node_while_they_are_written() {
         assert!(bytes.len() > count as usize, "{key} is there");
         assert!(one == other, "{key} is another one on the copy, or stands in another order");
     }
+}
+
+#[test]
+fn a_list_that_is_replaced_again_and_again_keeps_no_other_partition_from_a_joining_node() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(1, &["--partitions", "64", "--rebalance-bytes-per-second", "16mb"]);
+    let mut client = cluster.client(0);
+    let items = format!(" {}", "x".repeat(1000)).repeat(50);
+    for (key, megabytes) in [("{busy}source", 2), ("quiet:1", 10), ("quiet:2", 10)] {
+        for _ in 0..megabytes * 20 {
+            assert!(client.call(&format!("RPUSH {key}{items}")).expect("RPUSH").error().is_none());
+        }
+    }
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _ends = Ends(&is_over);
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                let reply = client.call("COPY {busy}source {busy}copy REPLACE").expect("COPY");
+                assert!(reply.error().is_none(), "{reply:?}");
+                thread::sleep(Duration::from_millis(20));
+            }
+        });
+        let joiner = cluster.add();
+        cluster.wait_answering(joiner);
+        wait::until("all other partitions have arrived", Duration::from_secs(120), || {
+            let status = cluster.status(joiner)?;
+            let up = status["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "up");
+            match (up.count(), status["moving"].as_u64()) {
+                (2, Some(0 | 1)) => Ok(()),
+                (up, moving) => Err(format!("{up} nodes are up, {moving:?} partitions move")),
+            }
+        });
+    });
+    cluster.wait_ready(Duration::from_secs(120));
 }

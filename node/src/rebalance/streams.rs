@@ -39,7 +39,7 @@ pub struct Stream {
     holds_up: bool,
     /// It has a copy, which may lack little.
     may_be_repaired: bool,
-    /// The bytes of its partition are about 2 to the power of this.
+    /// The bytes of its partition are about 2 to the power of this; or those that it has sent, if they are more.
     magnitude: u32,
 }
 
@@ -55,7 +55,7 @@ impl Stream {
             is_awaited: copy.is_required,
             holds_up: copy.has_held_up,
             may_be_repaired: !copy.is_new,
-            magnitude: keyspace.memory_bytes().max(SLICE_BYTES).ilog2(),
+            magnitude: keyspace.memory_bytes().max(copy.streamed_bytes).max(SLICE_BYTES).ilog2(),
         })
     }
 
@@ -136,7 +136,7 @@ impl Streams {
     }
 
     /// These wait, and no others; those that clients wait for are served first, then those that are soon done:
-    /// behind a large one, all would be a copy short for as long as it takes.
+    /// behind a large one, all would be a copy short for as long as it takes. One that never ends falls behind all others.
     pub fn replace(&mut self, waiting: Vec<Stream>) {
         self.pace.window.forget_broken();
         self.waiting = waiting;

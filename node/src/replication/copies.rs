@@ -101,6 +101,8 @@ pub struct PeerCopy {
     pub has_held_up: bool,
     /// Streams that were begun since it was last in step.
     streams: u8,
+    /// What they have sent, bytes.
+    pub streamed_bytes: usize,
     /// What it may have missed when its link broke, while answers wait for it.
     pub(super) replay: Option<Box<Replay>>,
     /// How far it is.
@@ -158,6 +160,7 @@ impl PeerCopy {
             is_new: false,
             has_held_up: false,
             streams: 0,
+            streamed_bytes: 0,
             replay: None,
             stage: Stage::Unlinked,
         }
@@ -288,7 +291,7 @@ impl PeerCopy {
 
     /// Everything was sent, with the message at `sent`: from now on the copy gets every effect.
     pub(super) fn goes_live(&mut self, link: Arc<Link>, sent: Place) {
-        (self.streams, self.replay) = (0, None);
+        (self.streams, self.streamed_bytes, self.replay) = (0, 0, None);
         (self.is_clean, self.has_held_up) = (false, false);
         self.stage = Stage::Live { link, completed: sent, sent };
     }

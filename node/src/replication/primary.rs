@@ -384,6 +384,7 @@ impl Primary {
         }
         let Stage::Streaming { progress, parts, .. } = &mut copy.stage else { return None };
         let sent = Feed { link: &link, partition, era, progress, parts, keyspace }.send_next(budget, fits)?;
+        copy.streamed_bytes += sent.bytes;
         if progress.next().is_none() {
             let body = Body::Complete { path: history.path().into() };
             let completed = link.append(&Message { partition, era, body });
