@@ -310,6 +310,7 @@ impl Evictor {
         publish::announce(node, effects, &keyspace.databases);
         track::announce(node, effects, None);
         drop(guard);
+        node.limit.ration.note_evicted(freed as u64);
         node.discard(effects.take_garbage());
         node.stats.of(worker_number()).add(Counter::Evicted, visit.evicted as u64);
         Ok((visit, freed as u64))

@@ -2,7 +2,7 @@
 //!
 //! For: workers that leave gaps faster than one thread closes them (`gather`), as when entries of another size replace all
 //! others. A few writes alone notice nothing, and none is stopped for long: it may be something else that takes the memory.
-//! And a node that fills while the thread that looks has no processor: it grows up to a mark, and then waits for the look.
+//! And a node that fills or evicts faster than it is looked at: it takes writes up to a mark, and then waits for the look.
 //! Not here: long values, which wait (`swell`), when resident memory is looked at (`watch`).
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -27,14 +27,18 @@ const MOVED_TIMES: usize = 8;
 const PATIENCE_TIMES: u32 = 3;
 /// Data that grows is taken to make so many times its bytes resident at most.
 const RESIDENT_TIMES: u64 = 2;
+/// What takes the place of evicted keys, so many times more: those leave gaps, and closing them opens slabs first.
+const EVICTED_TIMES: u64 = 2;
 const UNBOUNDED: i64 = i64::MAX;
 
 /// What may be written until the next look.
 pub struct Ration {
     /// Bytes; the last write may go beyond. Workers only read it while it is [`UNBOUNDED`].
     left: AtomicI64,
-    /// Data may grow up to so many bytes.
+    /// The [intake](Self::intake) may grow up to so many bytes.
     mark: AtomicU64,
+    /// Bytes that were evicted so far.
+    evicted: AtomicU64,
     /// A write waits there.
     is_look_due: AtomicBool,
 }
@@ -62,11 +66,11 @@ impl Strain {
     }
 }
 
-/// By how much data may grow until the next look, unless the limit stops it sooner or [`Strain`] decides; all in bytes.
-pub(super) fn growth_max(resident: u64, used: u64, limit: u64) -> Option<u64> {
+/// By how much the intake may grow until the next look, unless [`Strain`] decides; all in bytes.
+pub(super) fn growth_max(resident: u64, limit: u64) -> Option<u64> {
     let over = resident.saturating_sub(limit);
     let bytes = limit.saturating_add(limit / CEILING_PART).saturating_sub(resident) / RESIDENT_TIMES;
-    (over <= limit / OVER_PART && bytes < limit.saturating_sub(used)).then_some(bytes)
+    (limit > 0 && over <= limit / OVER_PART).then_some(bytes)
 }
 
 impl Ration {
@@ -74,6 +78,7 @@ impl Ration {
         Self {
             left: AtomicI64::new(UNBOUNDED),
             mark: AtomicU64::new(u64::MAX),
+            evicted: AtomicU64::new(0),
             is_look_due: AtomicBool::new(false),
         }
     }
@@ -83,15 +88,25 @@ impl Ration {
         self.left.swap(bytes.map_or(UNBOUNDED, |bytes| bytes as i64), Relaxed) <= 0
     }
 
-    /// Data may grow up to so many bytes. True if writes may be waiting for this.
-    pub(super) fn move_mark(&self, bytes: Option<u64>) -> bool {
-        self.mark.store(bytes.unwrap_or(u64::MAX), Relaxed);
+    /// Keys of so many bytes were evicted.
+    pub(super) fn note_evicted(&self, bytes: u64) {
+        self.evicted.fetch_add(bytes, Relaxed);
+    }
+
+    /// What was taken in so far, with so many bytes of data. It grows in a full node too.
+    fn intake(&self, data: u64) -> u64 {
+        data + EVICTED_TIMES * self.evicted.load(Relaxed)
+    }
+
+    /// There are so many bytes of data, and so many `more` may be taken in. True if writes may be waiting for this.
+    pub(super) fn move_mark(&self, data: u64, more: Option<u64>) -> bool {
+        self.mark.store(more.map_or(u64::MAX, |more| self.intake(data).saturating_add(more)), Relaxed);
         self.is_look_due.swap(false, Relaxed)
     }
 
     /// Has a write to wait for a look, with so many bytes of data? Then that is due.
     pub(super) fn stops_at(&self, data: u64) -> bool {
-        let is_beyond = data > self.mark.load(Relaxed);
+        let is_beyond = self.intake(data) > self.mark.load(Relaxed);
         if is_beyond {
             self.is_look_due.store(true, Relaxed);
         }
@@ -149,16 +164,24 @@ mod tests {
 
     #[test]
     fn a_node_that_fills_waits_for_a_look_half_way_to_the_ceiling() {
-        let figures = [(300, 300), (1000, 900), (1000, 990), (1080, 900)];
-        assert_eq!(
-            figures.map(|(resident, used)| growth_max(resident, used, 1000)),
-            [Some(400), Some(50), None, None]
-        );
-        assert_eq!(growth_max(0, 0, 0), None);
+        assert_eq!([300, 1000, 1080].map(|resident| growth_max(resident, 1000)), [Some(400), Some(50), None]);
+        assert_eq!(growth_max(0, 0), None);
         let ration = Ration::new();
-        assert!(!ration.move_mark(Some(50)) && !ration.stops_at(50) && !ration.is_look_due());
+        assert!(!ration.move_mark(10, Some(40)) && !ration.stops_at(50) && !ration.is_look_due());
         assert!(ration.stops_at(51) && ration.is_look_due());
-        assert!(ration.move_mark(None) && !ration.stops_at(51) && !ration.is_look_due());
+        assert!(ration.move_mark(51, None) && !ration.stops_at(51) && !ration.is_look_due());
+    }
+
+    #[test]
+    fn a_full_node_waits_for_a_look_by_what_it_has_evicted() {
+        let ration = Ration::new();
+        for _ in 0..2 {
+            ration.move_mark(900, Some(50));
+            ration.note_evicted(25);
+            assert!(!ration.stops_at(900));
+            ration.note_evicted(1);
+            assert!(ration.stops_at(900));
+        }
     }
 
     #[test]

@@ -129,8 +129,7 @@ impl Watch {
         node.limit.brim.note(node, resident, now);
         node.limit.swell.note(taken, limit, now);
         let written = self.strain.look(taken, limit, now, node.limit.is_gathering.load(Relaxed));
-        let mark = growth_max(taken, node.used_memory(), limit).map(|more| data + more);
-        if node.limit.ration.renew(written) | node.limit.ration.move_mark(mark) {
+        if node.limit.ration.renew(written) | node.limit.ration.move_mark(data, growth_max(taken, limit)) {
             node.notify_changed();
         }
         let near = limit / NEAR_PART;
