@@ -17,7 +17,7 @@ use crate::node::Node;
 use crate::replication::copies::PeerCopy;
 use crate::replication::link::Link;
 use crate::replication::primary::Sent;
-use crate::replication::promise::ASKING_BYTES_MIN;
+use crate::replication::promise;
 use crate::store::limit::{Room, room_for_copy};
 use crate::store::{Keyspace, Partition, Role};
 
@@ -203,7 +203,7 @@ impl Streams {
             }
             let Some(mut held) = node.store().try_lock(*id) else { return true };
             let fits = |length| {
-                let asks = *needs_room && length >= ASKING_BYTES_MIN && link.needs_promise(length);
+                let asks = *needs_room && promise::must_ask(link, length);
                 if asks {
                     slice.bytes += length;
                     self.questions.ask(node, stream, length);

@@ -13,7 +13,7 @@ use super::link::{Lane, Link, Place};
 use super::message::{Body, Message, SERVICE_BYTES, USES_SINCE};
 use super::primary::{Piece, Sent, told};
 use super::progress::Progress;
-use super::promise::ASKING_BYTES_MIN;
+use super::promise;
 use crate::store::parts::{Budget, PartsId};
 use crate::store::{HashPosition, HashRange, Keyspace};
 
@@ -137,5 +137,5 @@ fn takes_along(link: &Link, bytes: usize) -> bool {
     link.pending_in(Lane::Large) < ALONG_PENDING_BYTES
         && !link.is_short(Degree::Pressing)
         && !link.was_paused()
-        && (bytes < ASKING_BYTES_MIN || !link.needs_promise(bytes))
+        && !promise::must_ask(link, bytes)
 }

@@ -33,6 +33,12 @@ const SILENCE: Duration = SIGN_OF_LIFE.saturating_mul(2);
 /// Room is kept for so long while nothing arrives: what a request may take by default.
 const LAPSE: Duration = Duration::from_secs(5);
 
+/// Is the peer to be asked before so many bytes of a stream are sent to it?
+#[must_use]
+pub fn must_ask(link: &Link, bytes: usize) -> bool {
+    bytes >= ASKING_BYTES_MIN && link.needs_promise(bytes)
+}
+
 /// What a write takes at a replica, bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Demand {
