@@ -6,6 +6,7 @@
 
 mod backup;
 mod barred;
+mod behind;
 mod blocking;
 mod certificates;
 mod chaos;

@@ -28,20 +28,20 @@ pub enum Risk {
         /// All voters.
         voters: usize,
     },
-    /// This node holds no lease, so its map may be old.
+    /// No leader answers this node, so its map may be old.
     CannotTell,
 }
 
 /// What speaks against stopping all of `nodes` at the same time; nothing: they may be stopped.
 ///
-/// A node that is down already counts as stopped. `voters` are Raft's; a lease (`is_leased`) shows that the map is
+/// A node that is down already counts as stopped. `voters` are Raft's; `is_present`: the map is known to be
 /// the one in force.
 #[must_use]
-pub fn risks(view: &View, voters: &BTreeSet<NodeId>, nodes: &[NodeId], is_leased: bool) -> Vec<Risk> {
+pub fn risks(view: &View, voters: &BTreeSet<NodeId>, nodes: &[NodeId], is_present: bool) -> Vec<Risk> {
     let is_up = |id: &NodeId| view.map.is_up(*id);
     let stays = |id: &NodeId| is_up(id) && !nodes.contains(id);
     let mut risks = Vec::new();
-    if !is_leased {
+    if !is_present {
         risks.push(Risk::CannotTell);
     }
     if !view.map.nodes.keys().any(stays) {
@@ -85,7 +85,10 @@ pub fn text(nodes: &[NodeId], risks: &[Risk]) -> String {
                 "  {left} of {voters} voters would be left, and more than half are needed; wait for nodes that are down, or KORUM DRAIN it"
             ),
             Risk::CannotTell => {
-                writeln!(text, "  the node that was asked holds no lease, so it cannot tell; ask another one")
+                writeln!(
+                    text,
+                    "  the node that was asked hears no leader, so it cannot tell; ask another one"
+                )
             }
         };
     }

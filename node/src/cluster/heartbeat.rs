@@ -1,6 +1,7 @@
 //! A node's signs of life.
 //!
-//! For: heartbeats to the leader, the lease that they earn, and registering a run that the map does not know.
+//! For: heartbeats to the leader, the lease that they earn, the epoch that they hear of, and registering a run that the
+//! map does not know.
 //! Not here: the leader's answers (`control`).
 
 use std::io;
@@ -92,6 +93,23 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
+/// An epoch whose map has every change that was answered, at any node, before this call. Returns when a leader with a
+/// quorum's word has told it, which may be never.
+///
+/// That word is up to `confirm-window` old, so this holds while no other leader is elected within that time: with the
+/// default timing voters refuse that, unless they find the leader's process gone.
+pub(super) async fn agreed_epoch(shared: &Shared) -> Epoch {
+    loop {
+        if *shared.standing.borrow() != Standing::Left
+            && let Some(HeartbeatReply::Granted { epoch, .. }) =
+                send(shared, shared.local.incarnation()).await
+        {
+            return epoch;
+        }
+        sleep(shared.timing.heartbeat).await;
+    }
+}
+
 /// The other nodes are being asked who leads.
 type Search<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
@@ -101,20 +119,25 @@ enum Outcome {
     Unheard,
 }
 
-async fn beat(shared: &Arc<Shared>) -> Outcome {
-    let sent_at = shared.clock.now();
-    let incarnation = shared.local.incarnation();
+/// One heartbeat of this run, and the leader's answer.
+async fn send(shared: &Shared, incarnation: Incarnation) -> Option<HeartbeatReply> {
     let request = ControlRequest::Heartbeat(Heartbeat {
         node: shared.me(),
         incarnation,
         epoch: shared.view().map_or(Epoch(0), |view| view.map.epoch),
-        evidence: lock(&shared.evidence).recent(sent_at),
+        evidence: lock(&shared.evidence).recent(shared.clock.now()),
     });
     // A lost answer must leave time for two more attempts within the lease.
-    let limit = shared.timing.lease / 3;
-    let Ok(ControlReply::Heartbeat(reply)) = ask_leader(shared, request, limit).await else {
-        return Outcome::Unheard;
-    };
+    match ask_leader(shared, request, shared.timing.lease / 3).await {
+        Ok(ControlReply::Heartbeat(reply)) => Some(reply),
+        _ => None,
+    }
+}
+
+async fn beat(shared: &Arc<Shared>) -> Outcome {
+    let sent_at = shared.clock.now();
+    let incarnation = shared.local.incarnation();
+    let Some(reply) = send(shared, incarnation).await else { return Outcome::Unheard };
     match reply {
         HeartbeatReply::Granted { lease_ms, .. } => {
             if !forget_legacy(shared).await {

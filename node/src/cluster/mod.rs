@@ -250,6 +250,15 @@ impl Cluster {
         work.await.unwrap_or_else(|_| Err(ProposeError::Unknown("this node is stopping".into())))
     }
 
+    /// An epoch whose map has every change that was answered, at any node, before this call; this node may not have
+    /// applied it yet. Costs a round trip to the leader and no entry in its log. `None` if no leader told it by the
+    /// deadline. Safe to drop.
+    pub async fn agreed_epoch(&self, deadline: Duration) -> Option<Epoch> {
+        let shared = Arc::clone(&self.shared);
+        let work = async move { tokio::time::timeout(deadline, heartbeat::agreed_epoch(&shared)).await };
+        self.runtime.spawn(work).await.ok()?.ok()
+    }
+
     /// Brings this node and the one at `address` (`host:port`; of its peer port, or of any port) into one cluster.
     /// Returns when one of the two has begun to join: this node, if it is alone and the other is not, else the other.
     /// Safe to drop, but it may go on all the same.

@@ -3,6 +3,8 @@
 //! For: parsing and answering from a view; changes are returned as an [`Outcome`].
 //! Not here: the texts (`admin`), Redis Cluster's words (`cluster`).
 
+use std::collections::BTreeSet;
+
 use bytes::{BufMut, BytesMut};
 use korum_protocol::id::NodeId;
 use korum_protocol::limits::REPLICATION_MAX;
@@ -55,7 +57,7 @@ pub fn korum(
         "peer" | "help" | "compact" => count == 2,
         "drain" | "forget" | "replication" => count == 3,
         "explain" | "set" => (3..=4).contains(&count),
-        "plan" | "safe-to-stop" => count >= 3,
+        "plan" => count >= 3,
         "weight" | "replace" => count == 4,
         "reform-quorum" => count <= 3,
         _ => true,
@@ -126,18 +128,23 @@ fn answer(
             Ok(text) => reply.lines(&text),
             Err(text) => reply.error(&text),
         },
-        "safe-to-stop" => {
-            match args.tail(2).iter().map(|name| find(view, name)).collect::<Result<Vec<_>, _>>() {
-                Ok(nodes) => {
-                    let risks = stop::risks(view, &state.voters, &nodes, state.lease_left.is_some());
-                    reply.lines(&stop::text(&nodes, &risks));
-                }
-                Err(text) => reply.error(&text),
-            }
-        }
         "peer" => reply.bulk(state.peer_address.as_bytes()),
         "help" => subcommand::help("KORUM", HELP, reply),
         _ => subcommand::unknown("KORUM", args, reply),
+    }
+}
+
+/// `KORUM SAFE-TO-STOP node …`. `is_present`: the leader has just said that there is no later map.
+pub fn safe_to_stop(
+    args: Args<'_>,
+    view: &View,
+    voters: &BTreeSet<NodeId>,
+    is_present: bool,
+    reply: &mut ReplyWriter<'_>,
+) {
+    match args.tail(2).iter().map(|name| find(view, name)).collect::<Result<Vec<_>, _>>() {
+        Ok(nodes) => reply.lines(&stop::text(&nodes, &stop::risks(view, voters, &nodes, is_present))),
+        Err(text) => reply.error(&text),
     }
 }
 
@@ -378,8 +385,13 @@ mod tests {
         assert!(ask("plan remove 127.0.0.1:7002", Resp2).contains("receives"));
         assert_eq!(ask("plan add count 65", Resp2), "-ERR count must be a number from 1 to 64\r\n");
         assert!(ask("plan remove", Resp2).starts_with("-ERR name the nodes"));
-        assert!(ask("safe-to-stop 127.0.0.1:7002", Resp2).contains("no: "));
-        assert_eq!(ask("safe-to-stop foo", Resp2), "-ERR Unknown node foo\r\n");
+        let may_stop = |name: &str| {
+            answer_line(&format!("korum safe-to-stop {name}"), Resp2, |args, reply| {
+                safe_to_stop(args, &view, &BTreeSet::new(), false, reply);
+            })
+        };
+        assert!(may_stop("127.0.0.1:7002").contains("cannot tell"));
+        assert_eq!(may_stop("foo"), "-ERR Unknown node foo\r\n");
         assert_eq!(ask("peer", Resp2), "$15\r\n127.0.0.1:27001\r\n");
         assert!(ask("help", Resp2).starts_with("*52\r\n+KORUM <subcommand>"));
         assert_eq!(ask("foo", Resp2), "-ERR unknown subcommand 'foo'. Try KORUM HELP.\r\n");

@@ -1,6 +1,6 @@
 //! Commands that wait for the cluster, and so are run between batches.
 //!
-//! For: proposals of operators, changes of users and of settings that hold for all, `SHUTDOWN`, `SWAPDB`; what goes over
+//! For: proposals of operators, `KORUM SAFE-TO-STOP`, changes of users and of settings that hold for all, `SHUTDOWN`, `SWAPDB`; what goes over
 //! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO` and `DBSIZE`, which count them everywhere, `PUBSUB` and
 //! `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT LIST`,
 //! `KILL` and `UNBLOCK`.
@@ -108,6 +108,7 @@ fn is_for_the_cluster(id: CommandId) -> bool {
             | CommandId::KorumReplace
             | CommandId::KorumCompact
             | CommandId::KorumReformQuorum
+            | CommandId::KorumSafeToStop
     )
 }
 
@@ -175,6 +176,7 @@ async fn run_flat(
         CommandId::AclDeluser => return users::delete(node, args, asker, &mut reply).await,
         CommandId::KorumHotkeys => return notable::hot_keys(node, args, caller, &mut reply).await,
         CommandId::KorumBigkeys => return notable::big_keys(node, args, caller, &mut reply).await,
+        CommandId::KorumSafeToStop => return safe_to_stop(node, args, &mut reply).await,
         CommandId::Wait => return wait::run(node, args, caller, asker, &mut reply).await,
         CommandId::ScriptLoad
         | CommandId::ScriptExists
@@ -233,8 +235,8 @@ async fn propose(node: &Arc<Node>, change: MapChange, reply: &mut ReplyWriter<'_
 }
 
 /// Agrees on the change that `decide` makes of what holds now, anew when somebody else was faster, and waits until it
-/// holds here. Other nodes have it with the next map, some milliseconds later. False if there is nothing to change.
-/// `shown_by`: the command that tells what came of it.
+/// holds here. Other nodes have it with the next map, some milliseconds later. False if there is nothing to change,
+/// also after all that other nodes have answered. `shown_by`: the command that tells what came of it.
 pub(super) async fn agree<E: From<String>>(
     node: &Arc<Node>,
     shown_by: &str,
@@ -242,7 +244,14 @@ pub(super) async fn agree<E: From<String>>(
 ) -> Result<bool, E> {
     let until = node.clock().now() + PROPOSE_WAIT;
     loop {
-        let Some(change) = decide()? else { return Ok(false) };
+        let change = if let Ok(Some(change)) = decide() {
+            change
+        } else {
+            // The leader refuses a change that was made of an old map; of no change it would never hear.
+            let caught_up = catch_up(node).await;
+            let Some(change) = decide()? else { return caught_up.map(|()| false).map_err(E::from) };
+            change
+        };
         match node.cluster().propose(change.clone(), PROPOSE_WAIT).await {
             Ok(epoch) => {
                 let _ = node.adopted(epoch, PROPOSE_WAIT).await;
@@ -267,6 +276,22 @@ pub(super) async fn agree<E: From<String>>(
             Err(error) => return Err(format!("TRYAGAIN {error}; ask again").into()),
         }
     }
+}
+
+/// Waits until every change of the map that any node has answered holds here. Else the text of the error reply.
+pub(super) async fn catch_up(node: &Node) -> Result<(), String> {
+    let adopted = match node.cluster().agreed_epoch(PROPOSE_WAIT).await {
+        Some(epoch) => node.adopted(epoch, PROPOSE_WAIT).await,
+        None => None,
+    };
+    adopted.ok_or_else(|| "TRYAGAIN no leader tells this node what holds now; ask again".to_owned())
+}
+
+/// `KORUM SAFE-TO-STOP node …`: by a map that knows of the node that was stopped just before.
+async fn safe_to_stop(node: &Node, args: &Args<'_>, reply: &mut ReplyWriter<'_>) {
+    let is_present = node.is_leased() && catch_up(node).await.is_ok();
+    let view = node.view();
+    korum::safe_to_stop(*args, &view, &snapshot::state(node, &view).voters, is_present, reply);
 }
 
 /// `INFO [section …]`

@@ -170,10 +170,11 @@ async fn give_back(node: &Arc<Node>, name: &[u8]) -> Result<(), String> {
     let called = String::from_utf8_lossy(name).to_ascii_lowercase();
     // A node of a later version may have set what is not known here.
     let name = Live::name_of(&called).map_or(called, str::to_owned);
-    if !node.view().map.node_settings().any(|(agreed, _)| agreed == name) {
-        return Err(format!("ERR '{name}' is not set for the whole cluster"));
-    }
-    agree(node, || Ok(vec![(name.clone(), None)])).await
+    agree(node, || match node.view().map.node_setting(&name) {
+        Some(_) => Ok(vec![(name.clone(), None)]),
+        None => Err(format!("ERR '{name}' is not set for the whole cluster")),
+    })
+    .await
 }
 
 /// Agrees on the values that `decide` wants.

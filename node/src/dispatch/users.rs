@@ -66,7 +66,9 @@ pub(super) async fn delete(
         return reply.error(DEFAULT_STAYS);
     }
     let all: Vec<&[u8]> = names.iter().collect();
-    if !leaves_a_door(node, &node.view().users, &all, None) {
+    let is_last_door = || !leaves_a_door(node, &node.view().users, &all, None);
+    // Another may just have been made at another node.
+    if is_last_door() && (alone::catch_up(node).await.is_err() || is_last_door()) {
         return reply.error(NO_DOOR);
     }
     let removes_itself = names.iter().any(|name| name == asker.session.user().name.as_bytes());

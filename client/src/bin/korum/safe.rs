@@ -1,6 +1,6 @@
 //! `korum safe-to-stop NODE…`: may these be stopped now?
 //!
-//! For: the layout. The answer is that of a node which knows the voters and holds a lease (`KORUM SAFE-TO-STOP`).
+//! For: the layout. The answer is that of a node which knows the voters and the present map (`KORUM SAFE-TO-STOP`).
 
 use serde_json::json;
 
