@@ -161,6 +161,9 @@ impl Consensus {
                 Ok(Ok(response)) => Ok(response.data?),
                 // Also when Raft says that another node leads: the entry may stand in logs already,
                 // and can be agreed under a later leader although it was removed from ours.
+                Ok(Err(error)) if error.forward_to_leader().is_some() => {
+                    Err(ProposeError::Unknown("the leader was replaced meanwhile".into()))
+                }
                 Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
                 Err(_) => Err(ProposeError::Unknown(format!("no agreement within {PROPOSAL_WAIT:?}"))),
             }
