@@ -113,6 +113,52 @@ fn wait_does_not_ask_again_for_what_it_has_seen_on_all_copies() {
     assert_eq!(ask("WAIT 1 50"), Reply::Integer(1));
 }
 
+/// Three copies of everything, so that one replica is left when a node ends; and a key of node 2.
+fn weak_cluster() -> (Cluster, String) {
+    let flags = ["--consistency", "async", "--replication", "3", "--partitions", "64"];
+    let cluster = Cluster::start_with(3, &flags);
+    wait::until("all three vote", PATIENCE, || match cluster.status(0)?["voters"].as_u64() {
+        Some(3) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    let key = cluster.key_of("key", 2);
+    (cluster, key)
+}
+
+#[test]
+fn wait_does_not_vouch_for_writes_of_a_primary_that_has_failed() {
+    let _alone = alone();
+    let (mut cluster, key) = weak_cluster();
+    let elsewhere = cluster.key_of("key", 1);
+    let writes = [format!("RPUSH {key} a b"), format!("BLPOP {key} 0"), format!("SET {elsewhere} 1")];
+    let [mut pusher, mut popper, mut spared] = writes.map(|write| {
+        let mut client = cluster.client(0);
+        assert_eq!(client.call(&write).expect("a reply").error(), None);
+        client.patience(PATIENCE).expect("a timeout");
+        client
+    });
+    cluster.kill(2);
+    for client in [&mut pusher, &mut popper] {
+        let reply = client.call("WAIT 1 0").expect("WAIT");
+        assert!(reply.error().is_some_and(|text| text.starts_with("UNKNOWN ")), "{reply:?}");
+        assert!(client.call(&format!("SET {key} again")).expect("SET").is_ok());
+        assert_eq!(client.call("WAIT 1 0").expect("WAIT"), Reply::Integer(1), "it is said once");
+    }
+    assert_eq!(spared.call("WAIT 1 0").expect("WAIT"), Reply::Integer(1));
+}
+
+#[test]
+fn wait_vouches_for_writes_of_a_primary_that_was_stopped() {
+    let _alone = alone();
+    let (mut cluster, key) = weak_cluster();
+    let mut client = cluster.client(0);
+    assert!(client.call(&format!("SET {key} kept")).expect("SET").is_ok());
+    assert!(cluster.terminate(2));
+    cluster.wait_ready(PATIENCE);
+    assert_eq!(client.call("WAIT 1 0").expect("WAIT"), Reply::Integer(1));
+    assert_eq!(client.call(&format!("GET {key}")).expect("GET").text(), "kept");
+}
+
 #[test]
 fn wait_is_not_ended_by_what_came_too_late_for_an_earlier_command() {
     let cluster = Cluster::start_with(1, &["--threads", "1"]);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::apply::REST_SINCE;
-use korum_protocol::map::{MapChange, Refusal};
+use korum_protocol::map::{MapChange, Refusal, View};
 use korum_protocol::peer::message::{ControlReply, ControlRequest, LeaderHint, Purpose};
 use korum_protocol::peer::wire::{decode, encode};
 use tokio::task::JoinSet;
@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use super::Standing;
 use super::control;
+use super::coordinator::has_only_copies;
 use super::heartbeat::stand;
 use super::join::peer_port;
 use super::liveness::Why;
@@ -26,6 +27,8 @@ use crate::executor::lock;
 use crate::net::peer::{DialError, RpcError, dial};
 use korum_raft::ProposeError;
 
+/// The first version of the peer protocol that knows [`ControlRequest::HandedOver`].
+const HANDED_OVER_SINCE: u8 = 24;
 /// Pause between attempts while nobody leads: a small part of an election.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest time for one attempt at a proposal; Raft's own limit is below it.
@@ -227,12 +230,29 @@ pub(super) async fn leave(shared: &Shared, request: &ControlRequest, limit: Dura
     false
 }
 
+/// See [`super::Cluster::say_handed_over`].
+pub(super) async fn say_handed_over(shared: &Arc<Shared>) {
+    let (me, incarnation) = (shared.me(), shared.local.incarnation());
+    // A run that was marked down has nothing left to settle, whatever it has lost.
+    let may_say = |view: &Arc<View>| view.map.is_up_as(me, incarnation) && !has_only_copies(view, me);
+    let Some(view) = shared.view().filter(may_say) else { return };
+    lock(&shared.handed_over).note((me, incarnation));
+    if view.map.version() >= HANDED_OVER_SINCE {
+        let up = view.map.nodes.keys().copied().filter(|&node| view.map.is_up(node));
+        tell(shared, &ControlRequest::HandedOver { incarnation }, up).await;
+    }
+}
+
 /// Says something to every other node of the map but one, whether or not it is shown up: who has just come back may lead
 /// next.
 pub(super) async fn tell_all(shared: &Arc<Shared>, request: &ControlRequest, but: Option<NodeId>) {
     let nodes = shared.view().map(|view| view.map.nodes.clone()).unwrap_or_default();
+    tell(shared, request, nodes.into_keys().filter(|node| Some(*node) != but)).await;
+}
+
+async fn tell(shared: &Arc<Shared>, request: &ControlRequest, nodes: impl Iterator<Item = NodeId>) {
     let mut told = JoinSet::new();
-    for node in nodes.into_keys().filter(|node| *node != shared.me() && Some(*node) != but) {
+    for node in nodes.filter(|node| *node != shared.me()) {
         let Some(address) = shared.rpc.address_of(node) else { continue };
         shared.rpc.revive(node);
         let (shared, request) = (Arc::clone(shared), request.clone());

@@ -93,6 +93,10 @@ pub(super) async fn answer(shared: &Shared, from: NodeId, request: ControlReques
         }
         ControlRequest::Leave { node, incarnation } => leave(shared, node, incarnation, Why::Left).await,
         ControlRequest::Rest { node, incarnation } => leave(shared, node, incarnation, Why::Rests).await,
+        ControlRequest::HandedOver { incarnation } => {
+            lock(&shared.handed_over).note((from, incarnation));
+            ControlReply::Noted
+        }
         ControlRequest::Propose(change) => propose(shared, from, change).await,
         ControlRequest::ReformAsk => reform::standing(shared),
         ControlRequest::Canvass { leader, incarnation } => {

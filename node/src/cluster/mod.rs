@@ -3,12 +3,13 @@
 //! For: [`Cluster`], the one value by which the rest of the node meets Raft, leases, liveness and membership.
 //! Not here: data. This room runs on a thread of its own (and Raft on another), so that data never delays it.
 //! Next: `start` puts it together; `heartbeat`, `probe`, `reach` and `canvass` run on every node, `coordinator` acts on the
-//! leader; `lease`, `liveness` and `membership` decide, and are pure.
+//! leader; `lease`, `liveness`, `membership` and `handed_over` decide, and are pure.
 
 mod ask;
 mod canvass;
 mod control;
 mod coordinator;
+pub mod handed_over;
 mod heartbeat;
 pub mod identity;
 mod intention;
@@ -35,13 +36,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use korum_protocol::id::{ClusterId, Epoch, Incarnation, NodeId};
-use korum_protocol::map::{Addresses, LossPolicy, MapChange, View};
+use korum_protocol::map::{Addresses, ClusterMap, LossPolicy, MapChange, View};
 use korum_protocol::peer::message::{ControlReply, ControlRequest};
 use tokio::sync::{oneshot, watch};
 
 use crate::env::Clock;
 use crate::executor::lock;
 use crate::net::peer::{LocalPeer, NodeTls, OnConnection, PeerEvent, PeerRpc, Trouble};
+use handed_over::Run;
 use korum_raft::{Consensus, ProposeError};
 use lease::{Lease, Timing};
 use liveness::Why;
@@ -57,6 +59,8 @@ pub(crate) const RAFT_DIR: &str = "raft";
 
 /// Longest time to tell the leader that this node stops.
 const LEAVE: Duration = Duration::from_secs(2);
+/// So long it waits before that until the others have heard that it has handed over; its writers wait meanwhile.
+const HANDED_OVER: Duration = Duration::from_millis(100);
 /// Longest time for another node to say that its scripts are told to end.
 const KILL: Duration = Duration::from_secs(1);
 
@@ -372,13 +376,37 @@ impl Cluster {
         let _ = self.shared.standing.subscribe().wait_for(|_| !self.has_legacy()).await;
     }
 
+    /// Gives the lease back for good: what is executed from now on is not answered.
+    pub fn stop_serving(&self) {
+        self.shared.standing.send_replace(Standing::Left);
+        self.shared.lease.give_back();
+    }
+
+    /// Tells the nodes that are up that all that this run has answered is on its other holders, unless there are none for
+    /// some of it. Takes a round trip, and a tenth of a second at most.
+    pub async fn say_handed_over(&self) {
+        let shared = Arc::clone(&self.shared);
+        let telling = self.runtime.spawn(async move { ask::say_handed_over(&shared).await });
+        let _ = tokio::time::timeout(HANDED_OVER, telling).await;
+    }
+
+    /// To be called before `new` is in force at this node in place of `old`.
+    pub fn note_ended_runs(&self, old: &View, new: &ClusterMap) {
+        lock(&self.shared.handed_over).follow(old, new);
+    }
+
+    /// Has this run ended by `map`, perhaps with writes that its replicas did not have?
+    #[must_use]
+    pub fn has_failed(&self, map: &ClusterMap, run @ (node, incarnation): Run) -> bool {
+        !map.is_up_as(node, incarnation) && !lock(&self.shared.handed_over).contains(run)
+    }
+
     /// Serves no more, and tells the leader, so that others take over at once. The map is followed on, so that
     /// this node can see who does; [`Cluster::shutdown`] ends that. False if nobody else is up.
     /// `why`: [`Why::Rests`] if its copies will be there for its next run, so that what only it holds waits for that;
     /// else [`Why::Left`].
     pub async fn leave(&self, why: Why) -> bool {
-        self.shared.standing.send_replace(Standing::Left);
-        self.shared.lease.give_back();
+        self.stop_serving();
         let others = !self.is_alone();
         let shared = Arc::clone(&self.shared);
         let told = self.runtime.spawn(async move {
@@ -408,8 +436,7 @@ impl Cluster {
     /// Answers the proposals that it has taken, and stops; the others find out by themselves. Waits until all is written.
     /// The data directory is free when what is returned is dropped.
     pub async fn shutdown(&self) -> Option<identity::Identity> {
-        self.shared.standing.send_replace(Standing::Left);
-        self.shared.lease.give_back();
+        self.stop_serving();
         control::retire(&self.shared).await;
         drop(lock(&self.stop).take());
         let mut ended = self.ended.clone();

@@ -13,6 +13,7 @@ use korum_protocol::map::{Addresses, Registration, View};
 use korum_protocol::peer::message::LeaderHint;
 use tokio::sync::{Notify, RwLock, mpsc, watch};
 
+use super::handed_over::HandedOver;
 use super::identity::Identity;
 use super::lease::{Grants, Lease, Timing};
 use super::liveness::{EvidenceLog, Watch};
@@ -64,6 +65,8 @@ pub(super) struct Shared {
     pub answering: RwLock<()>,
     /// What this node has seen of others.
     pub evidence: Mutex<EvidenceLog>,
+    /// Which of their runs have ended in good order.
+    pub handed_over: Mutex<HandedOver>,
     /// Who reaches this node, and is not reached.
     pub askers: Mutex<Askers>,
     /// Whom another node named as the leader, when Raft does not know.

@@ -234,6 +234,7 @@ async fn build(
         confirm: Notify::new(),
         events,
         answering: Default::default(),
+        handed_over: Mutex::default(),
     });
     lock(&shared.leading).watch.was_stopped = shared.legacy.is_some();
     tokio::spawn(

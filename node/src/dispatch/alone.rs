@@ -1,9 +1,9 @@
 //! Commands that wait for the cluster, and so are run between batches.
 //!
-//! For: proposals of operators, `KORUM SAFE-TO-STOP`, changes of users and of settings that hold for all, `SHUTDOWN`, `SWAPDB`; what goes over
-//! all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO` and `DBSIZE`, which count them everywhere, `PUBSUB` and
-//! `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions; `CLIENT LIST`,
-//! `KILL` and `UNBLOCK`.
+//! For: proposals of operators, `KORUM SAFE-TO-STOP`, changes of users and of settings that hold for all, `SHUTDOWN`,
+//! `SWAPDB`; what goes over all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO` and `DBSIZE`, which count
+//! them everywhere, `PUBSUB` and `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions;
+//! `CLIENT LIST`, `KILL` and `UNBLOCK`.
 //! Not here: parsing them (`command`).
 
 use std::collections::BTreeMap;

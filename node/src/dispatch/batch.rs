@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use korum_protocol::command::{CommandSpec, Flags};
+use korum_protocol::command::CommandSpec;
 use korum_protocol::id::Incarnation;
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::map::PartitionId;
@@ -32,6 +32,7 @@ use super::room::{RoomMade, Which, allowance};
 use super::slices::ARGUMENTS_MAX;
 use super::transaction::Composed;
 use super::turn::{Patron, Wanted};
+use crate::cluster::handed_over::Run;
 use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;
@@ -121,7 +122,9 @@ pub struct Batch {
     pub(super) short: usize,
     pub(super) sampler: Sampler,
     /// A command asked for the weaker promise.
-    has_async: bool,
+    pub(super) has_async: bool,
+    /// Writes with that promise that are not among its operations: answered by other nodes, or run once more.
+    pub(super) written: Vec<(PartitionId, Run)>,
     /// It has waited for so long that it does not wait for credit any more.
     pub(super) is_overdue: bool,
     /// It has left tasks only so that others get the thread.
@@ -182,6 +185,7 @@ impl Batch {
             short: 0,
             sampler,
             has_async: false,
+            written: Vec::new(),
             is_overdue: false,
             is_resting: false,
             run: None,
@@ -227,6 +231,7 @@ impl Batch {
         self.effort = Duration::ZERO;
         self.short = 0;
         self.has_async = false;
+        self.written.clear();
         self.is_overdue = false;
         self.is_resting = false;
         self.executed_by = None;
@@ -261,6 +266,7 @@ impl Batch {
         self.tasks = Vec::new();
         self.own = Own::default();
         self.operations = Vec::new();
+        self.written = Vec::new();
         self.published = Vec::new();
     }
 
@@ -337,16 +343,6 @@ impl Batch {
     /// Throws the reply of the command that was opened last away.
     pub fn mute(&mut self) {
         self.last().is_muted = true;
-    }
-
-    /// The partitions that commands with the weaker promise may have written to, here or elsewhere.
-    pub fn written_async(&self) -> impl Iterator<Item = PartitionId> {
-        let is_async = |command: usize| !self.commands[command].caller.is_strong;
-        let here = self.operations.iter().filter(move |it| it.is_write && is_async(it.command));
-        let writes = |task: &&Task| task.spec.flags.contains(Flags::WRITE);
-        let elsewhere = self.tasks.iter().filter(writes).filter(move |task| is_async(task.command));
-        let all = here.map(|it| it.partition).chain(elsewhere.map(|task| task.partition));
-        all.take(if self.has_async { usize::MAX } else { 0 })
     }
 
     /// Tells the node's counters what was looked up.

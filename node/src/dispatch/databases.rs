@@ -139,7 +139,7 @@ pub(super) async fn flush(
             }
         }
         batch.finish(node, &[], node.request_deadline()).await;
-        asker.session.written.extend(batch.written_async());
+        asker.session.written.add_batch(node, &batch);
         let mut reply = Rope::new();
         batch.assemble(&mut reply, |_| None);
         if std::mem::replace(&mut has_begun, true) && assemble::is_down(reply.copied()) {

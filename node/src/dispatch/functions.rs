@@ -40,6 +40,7 @@ use crate::command::key::rdb;
 use crate::command::unit::{Unit, put_request};
 use crate::command::{function, subcommand};
 use crate::env::Tick;
+use crate::env::random::random;
 use crate::net::forward::Answer;
 use crate::node::Node;
 use crate::script::functions::{MARGIN, VALID};
@@ -274,7 +275,8 @@ async fn ask_keeper(node: &Arc<Node>, words: &[&[u8]], deadline: Tick) -> Option
     let mut request = BytesMut::new();
     encode_request(words, &mut request);
     let partition = node.view().partition_of_slot(FUNCTIONS_SLOT);
-    decoded(&repeat_internal(node, partition, request.freeze(), ITSELF, deadline).await?)
+    let mut batch = Batch::new(random());
+    decoded(&repeat_internal(&mut batch, node, partition, request.freeze(), ITSELF, deadline).await?)
 }
 
 /// Tells all nodes that the libraries have changed, at the latest in the map of this epoch; returns when none can run

@@ -10,10 +10,10 @@
 //! 6. `assemble`: the replies, in request order; `count`: what was run, for the statistics.
 //!
 //! `GET`, `MGET` and `SET` of short strings run in rows (`short`); the `GET`s of many clients at once in a `glance`.
-//! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`,
-//! `SHUTDOWN` by `stop`, those that wait for something to come by `blocking`); those that speak for the whole cluster
-//! on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases` and `sizes`, `KEYS`
-//! by `keys`, those of a slot by `slot_keys`, which keys stand out by `notable`;
+//! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`, for what
+//! was `written`; `SHUTDOWN` by `stop`, those that wait for something to come by `blocking`); those that speak for the whole
+//! cluster on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases` and `sizes`,
+//! `KEYS` by `keys`, those of a slot by `slot_keys`, which keys stand out by `notable`;
 //! what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
 //! `publish`, and scripts wait for `receipts` of theirs; new values of settings take effect in `settings`.
@@ -64,6 +64,7 @@ mod receipts;
 mod remote;
 mod settle;
 mod repeat;
+pub mod written;
 mod wait;
 mod assemble;
 mod count;

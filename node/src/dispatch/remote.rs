@@ -18,6 +18,7 @@ use super::finish::LOOK_AGAIN;
 use super::parts::{Failure, TaskRequest, TaskState};
 use super::route::Port;
 use crate::admin::stats::Counter;
+use crate::cluster::handed_over::{Run, run_of};
 use crate::env::Tick;
 use crate::executor::worker_number;
 use crate::net::forward::{Answer, FRAME_BYTES, ForwardError, Pending, REQUEST_HEADER_BYTES, Terms};
@@ -46,6 +47,8 @@ struct Frame {
 pub(super) struct Sent {
     tasks: Tasks,
     pending: Pending,
+    /// To whom, if it is to answer without waiting for its replicas.
+    async_to: Option<Run>,
 }
 
 impl Batch {
@@ -104,7 +107,8 @@ impl Batch {
                 requests,
                 tasks.len(),
             );
-            Sent { tasks, pending }
+            let async_to = (!caller.is_strong).then(|| run_of(&view.map, target));
+            Sent { tasks, pending, async_to }
         };
         frames.into_iter().map(send).collect()
     }
@@ -176,6 +180,11 @@ impl Batch {
             match answers.next() {
                 Some(Answer::Reply(reply)) => {
                     has_progressed = true;
+                    if let Some(run) = round.async_to
+                        && self.tasks[at].spec.flags.contains(Flags::WRITE)
+                    {
+                        self.written.push((self.tasks[at].partition, run));
+                    }
                     self.tasks[at].state = self.count_reply(at, reply);
                 }
                 Some(Answer::NotExecuted) => self.tasks[at].state = TaskState::Pending,

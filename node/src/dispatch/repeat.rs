@@ -49,8 +49,12 @@ impl Batch {
                 continue;
             }
             let (range, caller) = self.request(command);
+            let mut batch = Batch::new(random());
             if let Some((partition, request)) = self.internal_of(command) {
-                if let Some(reply) = repeat_internal(node, partition, request, caller, deadline).await {
+                if let Some(reply) =
+                    repeat_internal(&mut batch, node, partition, request, caller, deadline).await
+                {
+                    self.written.extend(batch.async_writes(node));
                     replies.insert(command, reply);
                 }
                 continue;
@@ -58,7 +62,6 @@ impl Batch {
             let mut reader = self.reader();
             let Some((args, _)) = reader.first(&input[range.clone()]) else { continue };
             let Ok(spec) = resolve(&args) else { continue };
-            let mut batch = Batch::new(random());
             while node.clock().now() < deadline {
                 batch.begin(node);
                 batch.set_source(self.means.source.clone());
@@ -72,6 +75,7 @@ impl Batch {
                 }
                 batch.finish(node, input, deadline).await;
                 if batch.to_repeat().next().is_none() {
+                    self.written.extend(batch.async_writes(node));
                     let mut reply = Rope::new();
                     batch.assemble(&mut reply, |_| None);
                     replies.insert(command, reply);
@@ -140,21 +144,21 @@ impl Overtakers {
     }
 }
 
-/// Runs a request of Korum's own, wherever its partition is now; `None` if it could not be run in time.
+/// Runs a request of Korum's own in `batch`, wherever its partition is now; `None` if it could not be run in time.
 ///
 /// Dropping it loses the reply, never a write.
 pub(super) async fn repeat_internal(
+    batch: &mut Batch,
     node: &Arc<Node>,
     partition: PartitionId,
     request: Bytes,
     caller: Caller,
     deadline: Tick,
 ) -> Option<Rope> {
-    let mut batch = Batch::new(random());
     while node.clock().now() < deadline {
         batch.begin(node);
         batch.open(0..0, caller);
-        own::submit(&mut batch, node, &node.view(), partition, request.clone(), caller);
+        own::submit(batch, node, &node.view(), partition, request.clone(), caller);
         batch.finish(node, &[], deadline).await;
         if batch.to_repeat().next().is_none() {
             let mut reply = Rope::new();

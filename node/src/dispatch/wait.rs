@@ -2,7 +2,8 @@
 //!
 //! For: the answer of Redis in both modes. A strong write was on all holders before it was answered, so nothing
 //! is left to wait for; after weaker ones, the partitions that were written since the last one are asked.
-//! Not here: what a write waits for by itself (`finish`).
+//! Not here: what a write waits for by itself (`finish`), what was written where (`written`).
+//! Rule: a primary that has taken over cannot vouch for what the one before it has answered, so that is an error, once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use super::batch::Batch;
 use super::caller::Caller;
 use super::keyless::Asker;
 use super::route::Port;
+use super::written::Written;
 use super::{assemble, everywhere};
 use crate::command::server;
 use crate::env::Tick;
@@ -25,6 +27,8 @@ use crate::node::Node;
 
 /// Longest pause before the copies are counted again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// The answer behind a failover, in place of a count.
+const LOST: &str = "UNKNOWN a primary has failed, and may have lost writes of this connection; read them, or write them again";
 
 /// Runs `WAIT numreplicas timeout`. Dropping it only ends the wait.
 pub(super) async fn run(
@@ -45,8 +49,12 @@ pub(super) async fn run(
     let (mut count, mut counted_in) = (0, None);
     loop {
         let epoch = node.view_guard().map.epoch;
-        if counted_in.replace(epoch) != Some(epoch) || !asker.session.written.is_empty() {
-            count = copies(node, caller, asker, until).await;
+        if counted_in.replace(epoch) != Some(epoch) || !asker.session.written.open.is_empty() {
+            let Some(counted) = copies(node, caller, &mut asker.session.written, until).await else {
+                reply.error(LOST);
+                break;
+            };
+            count = counted;
         }
         let is_over = until.is_some_and(|until| node.clock().now() >= until);
         let unblocked = asker.client.take_unblock();
@@ -66,31 +74,41 @@ pub(super) async fn run(
 
 /// The same in a transaction, where it does not wait, as in Redis.
 pub(super) fn at_once(node: &Node, args: &Args<'_>, session: &Session, reply: &mut ReplyWriter<'_>) {
+    let view = node.view();
     match server::wait(*args) {
-        Ok(_) => reply.integer(known_copies(node, session)),
+        Ok(_) if session.written.may_be_lost(node, &view) => reply.integer(0),
+        Ok(_) => reply.integer(known_copies(node, &view, &session.written)),
         Err(text) => reply.error(&text),
     }
 }
 
-/// Replicas that have everything this connection wrote, in the partition that has the fewest.
-async fn copies(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>, until: Option<Tick>) -> i64 {
-    let Session { written, settled, .. } = asker.session;
-    if !written.is_empty() {
-        let soon = node.request_deadline();
-        let deadline = until.map_or(soon, |until| until.min(soon));
-        if are_settled(node, caller, &Vec::from_iter(written.iter().copied()), deadline).await {
-            settled.extend(std::mem::take(written));
-        }
+/// Replicas that have everything this connection wrote, in the partition that has the fewest. `None` if some of it may be
+/// lost, which is forgotten then.
+async fn copies(node: &Arc<Node>, caller: Caller, written: &mut Written, until: Option<Tick>) -> Option<i64> {
+    let soon = node.request_deadline();
+    let (open, deadline) =
+        (Vec::from_iter(written.open.iter().copied()), until.map_or(soon, |it| it.min(soon)));
+    let are_settled = !open.is_empty() && are_settled(node, caller, &open, deadline).await;
+    // Only now: that answer may be a new primary's.
+    let view = node.view();
+    if written.forget_lost(node, &view) {
+        return None;
     }
-    known_copies(node, asker.session)
+    if are_settled {
+        written.settle();
+    }
+    let count = known_copies(node, &view, written);
+    if count > 0 {
+        written.note_copied();
+    }
+    Some(count)
 }
 
 /// The same as far as that is known without asking.
-fn known_copies(node: &Node, Session { written, settled, .. }: &Session) -> i64 {
-    let view = node.view();
+fn known_copies(node: &Node, view: &View, Written { open, settled, .. }: &Written) -> i64 {
     let known =
-        written.iter().map(|&id| acknowledged(node, id)).chain(fewest(&view, settled.iter().copied()));
-    known.min().or_else(|| fewest(&view, 0..node.store().len() as PartitionId)).unwrap_or(0)
+        open.iter().map(|&id| acknowledged(node, view, id)).chain(fewest(view, settled.iter().copied()));
+    known.min().or_else(|| fewest(view, 0..node.store().len() as PartitionId)).unwrap_or(0)
 }
 
 /// Holders beside the primary, in the partition that has the fewest.
@@ -113,7 +131,11 @@ async fn are_settled(node: &Arc<Node>, caller: Caller, partitions: &[PartitionId
 }
 
 /// Copies that have everything, as far as this node knows: nothing of another node's partitions, or of one that is occupied.
-fn acknowledged(node: &Node, id: PartitionId) -> i64 {
+fn acknowledged(node: &Node, view: &View, id: PartitionId) -> i64 {
+    // A partition takes over before the map that says why is in force.
+    if view.row(id).primary != Some(node.id()) {
+        return 0;
+    }
     let Some(partition) = node.store().lock_unless_occupied(id) else { return 0 };
     let copies = partition.as_primary().map_or(&[][..], |primary| &primary.copies[..]);
     copies.iter().filter(|copy| copy.is_required && copy.is_acknowledged()).count() as i64

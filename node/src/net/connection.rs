@@ -350,20 +350,15 @@ impl Connection {
             && (self.batch.is_short() || self.batch.is_plain() && !self.batch.has_published())
             && self.batch.is_settled(&self.node, taken.done_at);
         if is_done {
-            self.note_batch();
+            self.batch.count_looks(&self.node);
             self.take_plain_replies();
             self.input.clear();
         }
         is_done
     }
 
-    /// Keeps what is to be known of a batch that is settled.
-    fn note_batch(&mut self) {
-        self.batch.count_looks(&self.node);
-        self.session.written.extend(self.batch.written_async());
-    }
-
     fn take_plain_replies(&mut self) {
+        self.session.written.add_batch(&self.node, &self.batch);
         if !self.batch.is_short() {
             let stats = self.node.stats.of(worker_number());
             for (command, reply) in self.batch.plain_errors() {
@@ -406,7 +401,7 @@ impl Connection {
             let whose = || (client.address.to_string(), client.name());
             note_late(&self.node, &self.batch, input, whose, |id, took| self.count_call(id, Some(took)));
         }
-        self.note_batch();
+        self.batch.count_looks(&self.node);
         if self.batch.is_plain() {
             self.take_plain_replies();
         } else {
@@ -421,6 +416,7 @@ impl Connection {
     async fn take_replies(&mut self, input: &[u8], deadline: Tick) {
         let stats = self.node.stats.of(worker_number());
         let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
+        self.session.written.add_batch(&self.node, &self.batch);
         self.batch.assemble_telling(
             &mut self.output,
             |command| repeated.remove(&command),

@@ -3,12 +3,10 @@
 //! For: the state that `HELLO`, `AUTH`, `CLIENT`, `READONLY` and kin change, and that the dispatcher reads.
 //! Not here: the socket and its buffers (`connection`), what other connections may see (`clients`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use korum_protocol::acl::{User, Users};
 use korum_protocol::id::Epoch;
-use korum_protocol::map::PartitionId;
 use korum_protocol::resp::ProtocolVersion;
 
 use crate::acl::Gate;
@@ -16,6 +14,7 @@ use crate::command::tracking;
 use crate::config::Consistency;
 use crate::dispatch::caller::Spared;
 use crate::dispatch::transaction::Transaction;
+use crate::dispatch::written::Written;
 use crate::dispatch::{Caller, Port};
 
 /// Which of the two client-facing ports a connection came through.
@@ -71,10 +70,8 @@ pub struct Session {
     pub database: u8,
     /// What its writes wait for; `None`: what the node's settings say.
     pub consistency: Option<Consistency>,
-    /// Partitions to which it has written with the weaker promise, until a `WAIT` has seen that on all their holders.
-    pub written: BTreeSet<PartitionId>,
-    /// Partitions whose weaker writes a `WAIT` has seen there.
-    pub settled: BTreeSet<PartitionId>,
+    /// What it has written with the weaker promise.
+    pub written: Written,
     /// What it has queued since `MULTI`, and what it watches.
     pub transaction: Transaction,
     /// `EXEC` runs: its reply is not finished.
@@ -105,8 +102,7 @@ impl Session {
             no_touch: false,
             database: 0,
             consistency: None,
-            written: BTreeSet::new(),
-            settled: BTreeSet::new(),
+            written: Written::default(),
             transaction: Transaction::default(),
             is_executing: false,
             tracking: None,
@@ -151,7 +147,8 @@ impl Session {
 
     /// Back to a fresh connection, as `RESET` does.
     pub fn reset(&mut self, gate: &Gate) {
-        *self = Self { with_tls: self.with_tls, ..Self::new(self.id, self.port, gate) };
+        let written = std::mem::take(&mut self.written);
+        *self = Self { with_tls: self.with_tls, written, ..Self::new(self.id, self.port, gate) };
     }
 
     /// Who it is.

@@ -61,6 +61,7 @@ impl Node {
         if is_shown {
             self.cluster.note_roles(me.run, view.map.epoch);
         }
+        self.cluster.note_ended_runs(&old, &view.map);
         self.view.store(Arc::clone(view));
         if !Arc::ptr_eq(&old.users, &view.users) {
             rights::take_over(&self.clients, &old.users, &view.users);

@@ -17,6 +17,8 @@ use crate::replication::primary::Waits;
 
 /// Longest time, when a node leaves, for what it executed to be acknowledged by the other holders.
 const SETTLE_WAIT: Duration = Duration::from_millis(500);
+/// The same for what was still executed meanwhile.
+const LAST_WRITES_WAIT: Duration = Duration::from_millis(100);
 /// Longest time for the map that names others as primaries.
 const REPLACED_WAIT: Duration = Duration::from_secs(1);
 /// Longest time for connections to end.
@@ -113,7 +115,12 @@ pub(super) async fn take_part(node: &Node) {
 /// was not waits, and is forwarded as soon as the map names another primary. False if nobody else has some of it.
 pub(super) async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
     node.stop_executing();
-    let _ = timeout(SETTLE_WAIT, settled(node)).await;
+    let is_settled = timeout(SETTLE_WAIT, settled(node)).await.is_ok();
+    node.cluster().stop_serving();
+    // A worker may have been in the middle of a batch.
+    if is_settled && timeout(LAST_WRITES_WAIT, settled(node)).await.is_ok() {
+        node.cluster().say_handed_over().await;
+    }
     if !node.cluster().leave(why).await {
         return false;
     }

@@ -268,6 +268,12 @@ pub enum ControlRequest {
         /// How many databases its clients choose from.
         databases: u16,
     },
+    /// To all, since version 24, from a node that is about to leave: all that this run has answered is on its other
+    /// holders, and it answers no more.
+    HandedOver {
+        /// Which run of the sender.
+        incarnation: Incarnation,
+    },
 }
 
 /// Most addresses in a [`ControlRequest::Meet`]: enough that some of them answer.

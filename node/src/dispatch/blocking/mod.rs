@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions, resolve};
-use korum_protocol::id::{Epoch, NodeId};
+use korum_protocol::id::Epoch;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::decode::encoded_request;
@@ -27,6 +27,8 @@ use super::caller::Caller;
 use super::keyless::Asker;
 use super::parts::Operation;
 use super::route::{Route, route};
+use super::written::Written;
+use crate::cluster::handed_over::{Run, run_of};
 use crate::command::blocking::timeout;
 use crate::env::Tick;
 use crate::env::random::random;
@@ -226,7 +228,7 @@ pub async fn run(
         until: wait.map(|wait| node.clock().now() + wait),
         token: booth.token,
         is_resumed: false,
-        written: Vec::new(),
+        written: Written::default(),
     };
     let _ = asker.client.take_unblock();
     asker.client.set_blocked_bytes(
@@ -236,7 +238,7 @@ pub async fn run(
         Some(several) => Box::pin(call.run_several(several, may_wait(spec, args))).await,
         None => call.run().await,
     };
-    asker.session.written.extend(call.written.drain(..));
+    asker.session.written.append(std::mem::take(&mut call.written));
     asker.client.end_wait();
     asker.client.set_blocked_bytes(0);
     out.append(&reply);
@@ -254,8 +256,8 @@ struct Blocking<'a> {
     token: Token,
     /// A connection on which it waited has broken.
     is_resumed: bool,
-    /// Partitions that it wrote to with the weaker promise.
-    written: Vec<PartitionId>,
+    /// What it wrote with the weaker promise.
+    written: Written,
 }
 
 impl Blocking<'_> {
@@ -329,7 +331,7 @@ impl Blocking<'_> {
             && let Route::Forward(target, _) =
                 route(&view, self.node.id(), self.caller.port, self.slots.iter().copied())
         {
-            return self.there(target).await;
+            return self.there(run_of(&view.map, target)).await;
         }
         // The connection that broke may have led to the primary before this one.
         let token = self.is_resumed.then_some((self.token, true));
@@ -378,12 +380,12 @@ impl Blocking<'_> {
     /// Waits until what was executed here may be answered.
     async fn settle(&mut self, mut batch: Box<Batch>, request: &Bytes, deadline: Tick) -> Step {
         let step = settle(self.node, &mut batch, request, deadline).await;
-        self.written.extend(batch.written_async());
+        self.written.add_batch(self.node, &batch);
         step
     }
 
     /// Waits at a partition of another node.
-    async fn there(&mut self, target: NodeId) -> Step {
+    async fn there(&mut self, run @ (target, _): Run) -> Step {
         self.client.set_flag(Flag::Blocked, true);
         if self.spec.id == CommandId::XRead {
             let mut request = self.request.clone();
@@ -421,8 +423,7 @@ impl Blocking<'_> {
             }
             (Ok(Some(Answer::Reply(reply))), _) => {
                 if !self.caller.is_strong && is_write {
-                    let view = self.node.view();
-                    self.written.extend(self.slots.first().map(|&slot| view.partition_of_slot(slot)));
+                    self.written.add(self.node.view().partition_of_slot(self.slots[0]), run);
                 }
                 Step::Reply(reply)
             }

@@ -13,13 +13,14 @@ use super::super::assemble::{DOWN, UNKNOWN};
 use super::super::batch::Batch;
 use super::super::route::{Route, route};
 use super::{Blocking, LOOK_AGAIN, Step, run_now};
+use crate::cluster::handed_over::{Run, run_of};
 use crate::env::Tick;
 use crate::net::forward::{Answer, ForwardError, Pending};
 
 /// A request on its way, or executed already.
 pub(super) enum Asked {
     Here(Box<Batch>),
-    There(Pending),
+    There(Pending, Run),
 }
 
 impl Blocking<'_> {
@@ -29,7 +30,8 @@ impl Blocking<'_> {
             Route::Forward(target, _) => {
                 let mut body = Rope::new();
                 body.push(request.clone());
-                Asked::There(self.node.forwards().send(target, self.caller.to_bytes(), body, 1))
+                let pending = self.node.forwards().send(target, self.caller.to_bytes(), body, 1);
+                Asked::There(pending, run_of(&view.map, target))
             }
             _ => Asked::Here(run_now(self.node, view, request, self.caller, None)),
         }
@@ -44,7 +46,7 @@ impl Blocking<'_> {
         is_write: bool,
         deadline: Tick,
     ) -> Step {
-        let pending = match asked {
+        let (pending, run) = match asked {
             Asked::Here(mut batch) => {
                 let patience = deadline.since(self.node.clock().now());
                 batch.take_turns(self.node, request).await;
@@ -53,13 +55,13 @@ impl Blocking<'_> {
                 }
                 return self.settle(batch, request, self.node.clock().now() + patience).await;
             }
-            Asked::There(pending) => pending,
+            Asked::There(pending, run) => (pending, run),
         };
         let answers = pending.wait_until(self.node.clock(), deadline).await;
         match answers.map(|mut answers| answers.next()) {
             Ok(Some(Answer::Reply(reply))) => {
                 if is_write && !self.caller.is_strong {
-                    self.written.push(self.node.view().partition_of_slot(slot));
+                    self.written.add(self.node.view().partition_of_slot(slot), run);
                 }
                 Step::Reply(reply)
             }

@@ -234,8 +234,8 @@ pub(in crate::dispatch) async fn reply_of(
     let deadline = node.request_deadline();
     batch.finish(node, input, deadline).await;
     batch.count_looks(node);
-    asker.session.written.extend(batch.written_async());
     let mut repeated = batch.repeat(node, input, deadline).await;
+    asker.session.written.add_batch(node, batch);
     let mut reply = Rope::new();
     batch.assemble(&mut reply, |command| repeated.remove(&command));
     reply
