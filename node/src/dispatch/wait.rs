@@ -49,7 +49,7 @@ pub(super) async fn run(
     let (mut count, mut counted_in) = (0, None);
     loop {
         let epoch = node.view_guard().map.epoch;
-        if counted_in.replace(epoch) != Some(epoch) || !asker.session.written.open.is_empty() {
+        if counted_in.replace(epoch) != Some(epoch) || asker.session.written.has_open() {
             let Some(counted) = copies(node, caller, &mut asker.session.written, until).await else {
                 reply.error(LOST);
                 break;
@@ -86,8 +86,7 @@ pub(super) fn at_once(node: &Node, args: &Args<'_>, session: &Session, reply: &m
 /// lost, which is forgotten then.
 async fn copies(node: &Arc<Node>, caller: Caller, written: &mut Written, until: Option<Tick>) -> Option<i64> {
     let soon = node.request_deadline();
-    let (open, deadline) =
-        (Vec::from_iter(written.open.iter().copied()), until.map_or(soon, |it| it.min(soon)));
+    let (open, deadline) = (Vec::from_iter(written.open()), until.map_or(soon, |it| it.min(soon)));
     let are_settled = !open.is_empty() && are_settled(node, caller, &open, deadline).await;
     // Only now: that answer may be a new primary's.
     let view = node.view();
@@ -105,15 +104,16 @@ async fn copies(node: &Arc<Node>, caller: Caller, written: &mut Written, until: 
 }
 
 /// The same as far as that is known without asking.
-fn known_copies(node: &Node, view: &View, Written { open, settled, .. }: &Written) -> i64 {
-    let known =
-        open.iter().map(|&id| acknowledged(node, view, id)).chain(fewest(view, settled.iter().copied()));
+fn known_copies(node: &Node, view: &View, written: &Written) -> i64 {
+    let known = written.open().map(|id| acknowledged(node, view, id)).chain(fewest(view, written.settled()));
     known.min().or_else(|| fewest(view, 0..node.store().len() as PartitionId)).unwrap_or(0)
 }
 
 /// Holders beside the primary, in the partition that has the fewest.
 fn fewest(view: &View, partitions: impl Iterator<Item = PartitionId>) -> Option<i64> {
-    let others = partitions.map(|id| view.row(id).holders.len().saturating_sub(1));
+    // All replica sets are of one size.
+    let looks = if view.map.holders.is_empty() { 1 } else { usize::MAX };
+    let others = partitions.take(looks).map(|id| view.row(id).holders.len().saturating_sub(1));
     others.min().map(|count| count as i64)
 }
 

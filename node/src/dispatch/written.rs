@@ -3,8 +3,7 @@
 //! For: the partitions that `WAIT` has to ask, and the runs whose failure would have taken such a write with it.
 //! Not here: asking and counting (`wait`), which runs have failed (`cluster::handed_over`).
 
-use std::collections::BTreeSet;
-
+use fixedbitset::FixedBitSet;
 use korum_protocol::command::Flags;
 use korum_protocol::map::{PartitionId, View};
 
@@ -13,23 +12,29 @@ use super::parts::Task;
 use crate::cluster::handed_over::Run;
 use crate::node::Node;
 
-/// Writes that were answered by their primaries alone.
+/// Writes that were answered by their primaries alone. A bit for each partition, since every such write passes here.
 #[derive(Clone, Default, Debug)]
 pub struct Written {
     /// Where, until a `WAIT` has seen them on all holders.
-    pub(super) open: BTreeSet<PartitionId>,
+    open: FixedBitSet,
     /// Who has executed those that no `WAIT` has seen on a replica; at most one for each start of a node while the
     /// connection lasts.
-    runs: BTreeSet<Run>,
+    runs: Vec<Run>,
     /// Where a `WAIT` has seen them there.
-    pub(super) settled: BTreeSet<PartitionId>,
+    settled: FixedBitSet,
 }
 
 impl Written {
     /// One write.
     pub(super) fn add(&mut self, partition: PartitionId, run: Run) {
-        self.open.insert(partition);
-        self.runs.insert(run);
+        self.open.grow_and_insert(partition.into());
+        self.add_run(run);
+    }
+
+    fn add_run(&mut self, run: Run) {
+        if !self.runs.contains(&run) {
+            self.runs.push(run);
+        }
     }
 
     /// All that commands of a finished batch may have written, here or elsewhere.
@@ -41,23 +46,39 @@ impl Written {
         batch.async_writes(node).for_each(|(partition, run)| self.add(partition, run));
         // Also those whose outcome is unknown.
         let writes = |task: &&Task| task.spec.flags.contains(Flags::WRITE) && batch.is_async(task.command);
-        self.open.extend(batch.tasks.iter().filter(writes).map(|task| task.partition));
+        batch.tasks.iter().filter(writes).for_each(|task| self.open.grow_and_insert(task.partition.into()));
     }
 
     /// The open writes of a single command.
     pub(super) fn append(&mut self, more: Self) {
-        self.open.extend(more.open);
-        self.runs.extend(more.runs);
+        self.open.union_with(&more.open);
+        more.runs.into_iter().for_each(|run| self.add_run(run));
+    }
+
+    /// Is there a write that no `WAIT` has seen on all holders?
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_clear()
+    }
+
+    /// The partitions of those.
+    pub(super) fn open(&self) -> impl Iterator<Item = PartitionId> {
+        self.open.ones().map(|bit| bit as PartitionId)
+    }
+
+    /// The partitions of the others.
+    pub(super) fn settled(&self) -> impl Iterator<Item = PartitionId> {
+        self.settled.ones().map(|bit| bit as PartitionId)
     }
 
     /// The open writes are on all holders.
     pub(super) fn settle(&mut self) {
-        self.settled.append(&mut self.open);
+        self.settled.union_with(&self.open);
+        self.open.clear();
     }
 
     /// All writes are on a replica too, if none is open.
     pub(super) fn note_copied(&mut self) {
-        if self.open.is_empty() {
+        if !self.has_open() {
             self.runs.clear();
         }
     }
