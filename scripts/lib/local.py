@@ -281,7 +281,7 @@ class Cluster:
 
     def unready(self, expected=None, nodes=None):
         """Why the cluster is not ready, or None when every running node (or every one of `nodes`) says that it is:
-        all are up, they know the same map, every slot is served and no partition is moving."""
+        all are up, they know the same map, every slot is served, no partition is moving and no voter is missing."""
         nodes = self.running() if nodes is None else nodes
         if not nodes:
             return "no node runs"
@@ -321,6 +321,8 @@ def not_settled(status, expected):
     up = [node for node in nodes if is_up(node)]
     if len(up) != expected:
         return f"{len(up)} nodes up of {expected}"
+    if missing := status.get("voters_missing"):
+        return f"{missing} nodes have yet to be given a vote"
     moving = status.get("moving", 0)
     return f"{moving} partitions are moving" if moving else None
 

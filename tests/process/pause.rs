@@ -176,7 +176,6 @@ fn a_change_that_was_sent_to_a_paused_leader_goes_to_the_next_one() {
     let _alone = alone();
     wait::assert_quick("the change", |_| {
         let cluster = Cluster::start_with(3, &["--partitions", "64"]);
-        wait::so("three voters", || cluster.status(0).is_ok_and(|status| status["voters"] == 3));
         let leader = cluster.leader();
         let mut operator = cluster.client((leader + 1) % 3);
         cluster.pause(leader);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
-use korum_tests::harness::resp::Reply;
+use korum_tests::harness::resp::{Reply, request};
 use korum_tests::harness::{alone, wait};
 
 #[test]
@@ -117,12 +117,12 @@ fn wait_does_not_ask_again_for_what_it_has_seen_on_all_copies() {
 fn weak_cluster() -> (Cluster, String) {
     let flags = ["--consistency", "async", "--replication", "3", "--partitions", "64"];
     let cluster = Cluster::start_with(3, &flags);
-    wait::until("all three vote", PATIENCE, || match cluster.status(0)?["voters"].as_u64() {
-        Some(3) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
     let key = cluster.key_of("key", 2);
     (cluster, key)
+}
+
+fn assert_is_unknown(reply: &Reply) {
+    assert!(reply.error().is_some_and(|text| text.starts_with("UNKNOWN ")), "{reply:?}");
 }
 
 #[test]
@@ -139,12 +139,48 @@ fn wait_does_not_vouch_for_writes_of_a_primary_that_has_failed() {
     });
     cluster.kill(2);
     for client in [&mut pusher, &mut popper] {
-        let reply = client.call("WAIT 1 0").expect("WAIT");
-        assert!(reply.error().is_some_and(|text| text.starts_with("UNKNOWN ")), "{reply:?}");
+        assert_is_unknown(&client.call("WAIT 1 0").expect("WAIT"));
         assert!(client.call(&format!("SET {key} again")).expect("SET").is_ok());
         assert_eq!(client.call("WAIT 1 0").expect("WAIT"), Reply::Integer(1), "it is said once");
     }
     assert_eq!(spared.call("WAIT 1 0").expect("WAIT"), Reply::Integer(1));
+}
+
+#[test]
+fn wait_remembers_a_write_before_long_replies_and_one_before_a_reset() {
+    let _alone = alone();
+    let (mut cluster, key) = weak_cluster();
+    let long = cluster.key_of("long", 1);
+    let [mut reader, mut resetter] = [0; 2].map(|index| cluster.client(index));
+    assert_eq!(reader.call(&format!("SETRANGE {long} 500000 x")).expect("SETRANGE").error(), None);
+    // So many long replies are written in parts.
+    let requests = [request(&format!("SET {key} 1")), request(&format!("GET {long}")).repeat(60)];
+    reader.send(&requests.concat()).expect("a pipeline");
+    (0..=60).for_each(|_| assert_eq!(reader.reply().expect("a reply").error(), None));
+    assert!(resetter.call(&format!("SET {key} 2")).expect("SET").is_ok());
+    assert_eq!(resetter.call("RESET").expect("RESET").text(), "RESET");
+    cluster.kill(2);
+    for client in [&mut reader, &mut resetter] {
+        client.patience(PATIENCE).expect("a timeout");
+        assert_is_unknown(&client.call("WAIT 1 0").expect("WAIT"));
+    }
+}
+
+#[test]
+fn wait_remembers_a_write_for_which_it_has_counted_no_replica() {
+    let _alone = alone();
+    let flags = ["--consistency", "async", "--replication", "1", "--partitions", "64"];
+    let mut cluster = Cluster::start_with(3, &flags);
+    let key = cluster.key_of("key", 2);
+    let mut client = cluster.client(0);
+    client.patience(PATIENCE).expect("a timeout");
+    assert!(client.call(&format!("SET {key} only")).expect("SET").is_ok());
+    assert_eq!(client.call("WAIT 1 200").expect("WAIT"), Reply::Integer(0));
+    cluster.launch_again(2, false);
+    cluster.wait_ready(PATIENCE);
+    assert!(client.call("KORUM REPLICATION 2").expect("REPLICATION").is_ok());
+    assert_eq!(client.call(&format!("GET {key}")).expect("GET"), Reply::Null);
+    assert_is_unknown(&client.call("WAIT 1 0").expect("WAIT"));
 }
 
 #[test]

@@ -17,10 +17,6 @@ const LIMIT: Duration = Duration::from_secs(30);
 fn a_lost_quorum_is_re_formed_by_one_command_and_the_lost_nodes_stay_outside() {
     let _alone = alone();
     let mut cluster = Cluster::start(5);
-    wait::until("five voters", PATIENCE, || {
-        let voters = cluster.status(0)?["voters"].as_u64();
-        if voters == Some(5) { Ok(()) } else { Err(format!("{voters:?} voters")) }
-    });
     let count = 3_000;
     load_keys(&cluster, count);
     let held = holders(&cluster, count);
@@ -98,7 +94,6 @@ fn a_lost_quorum_is_re_formed_by_one_command_and_the_lost_nodes_stay_outside() {
 fn a_node_that_waits_to_join_does_so_when_the_quorum_is_re_formed() {
     let _alone = alone();
     let mut cluster = Cluster::start_with(3, &["--partitions", "64"]);
-    wait::so("three voters", || cluster.status(0).is_ok_and(|status| status["voters"] == 3));
     (0..2).for_each(|lost| cluster.kill(lost));
     wait::so("there is no quorum", || cluster.status(2).is_err());
     let new = cluster.add();

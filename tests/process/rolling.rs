@@ -87,7 +87,6 @@ fn a_leader_that_stops_hands_over_although_it_is_deposed_while_it_waits_for_a_sl
 fn stop_the_leader_beside_a_pause(nodes: usize, meanwhile: impl FnOnce(&Cluster, usize)) {
     let _alone = alone();
     let mut cluster = Cluster::start_with(nodes, &["--lease", "10s", "--partitions", "64"]);
-    wait::so("all vote", || cluster.status(0).is_ok_and(|status| status["voters"] == nodes));
     let leader = cluster.leader();
     let (slow, other) = ((leader + 1) % nodes, (leader + 2) % nodes);
     let key = cluster.key_of("key:", leader);

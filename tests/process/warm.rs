@@ -69,7 +69,6 @@ fn a_node_that_starts_with_more_than_its_limit_evicts_though_nobody_writes() {
 fn nodes_that_are_started_again_while_there_is_no_quorum_keep_their_copies() {
     let _alone = alone();
     let mut cluster = Cluster::start_with(5, &["--partitions", "256", "--replication", "4"]);
-    wait::so("five voters", || cluster.status(0).is_ok_and(|status| status["voters"] == 5));
     load_keys(&cluster, 1_000);
     (0..3).for_each(|index| cluster.kill(index));
     wait::so("there is no quorum", || (3..5).all(|index| cluster.status(index).is_err()));

@@ -36,7 +36,7 @@ pub fn state(node: &Node, view: &View) -> NodeState {
         lease_left: lease.is_valid(now).then(|| lease.until().since(now)),
         term: node.cluster().term(),
         leader: node.cluster().leader().filter(|leader| !leads_nobody(leader)),
-        voters: node.cluster().consensus().voters().voters,
+        electorates: node.cluster().consensus().electorates(),
         ..NodeState::default()
     };
     for link in node.links().all() {

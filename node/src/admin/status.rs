@@ -13,6 +13,7 @@ use korum_protocol::map::{Liveness, Membership, NodeRecord, Row, View};
 
 use super::json::{Object, list};
 use super::stop;
+use crate::cluster::membership::voters_for;
 use crate::config::HostPort;
 
 /// What a node knows of itself beside the map. The caller fills it in.
@@ -28,8 +29,8 @@ pub struct NodeState {
     pub term: u64,
     /// Raft's leader, if known.
     pub leader: Option<NodeId>,
-    /// Raft's voters.
-    pub voters: BTreeSet<NodeId>,
+    /// Raft's voters; while they change, those before and those after.
+    pub electorates: Vec<BTreeSet<NodeId>>,
     /// Nodes to which this one has a connection.
     pub linked: BTreeSet<NodeId>,
     /// Effects sent to replicas that are not acknowledged yet, the worst of all partitions.
@@ -45,6 +46,19 @@ pub struct NodeState {
 }
 
 impl NodeState {
+    /// All whose votes count.
+    #[must_use]
+    pub fn voters(&self) -> BTreeSet<NodeId> {
+        self.electorates.iter().flatten().copied().collect()
+    }
+
+    /// How many of the nodes that are up, and stay, have yet to be given a vote.
+    fn voters_missing(&self, view: &View) -> usize {
+        let members = view.map.nodes.values().filter(|it| it.is_up() && it.membership != Membership::Leaving);
+        let voting = self.electorates.iter().map(BTreeSet::len).min().unwrap_or(0);
+        voters_for(members.count()).saturating_sub(voting)
+    }
+
     /// Does this node reach that one, as far as it knows?
     fn reaches(&self, node: NodeId) -> bool {
         node == self.me || self.linked.contains(&node)
@@ -162,12 +176,13 @@ pub fn verdict(view: &View, state: &NodeState, counts: &Counts) -> String {
     let up = view.map.nodes.values().filter(|node| node.is_up()).count();
     match (state.lease_left, counts.lost, counts.short, counts.moving) {
         (None, ..) => {
-            let silent = state.voters.iter().filter(|&&voter| !state.reaches(voter)).count();
-            if silent * 2 >= state.voters.len().max(1) {
+            let voters = state.voters();
+            let silent = voters.iter().filter(|&&voter| !state.reaches(voter)).count();
+            if silent * 2 >= voters.len().max(1) {
                 format!(
                     "NOT SERVING: {silent} of {} voters do not answer here; start them again, with --join if their \
                      addresses have changed, or, if they are lost for ever, see KORUM REFORM-QUORUM",
-                    state.voters.len()
+                    voters.len()
                 )
             } else {
                 "NOT SERVING: this node holds no lease (no leader, or cut off from it)".to_owned()
@@ -194,7 +209,7 @@ pub fn verdict(view: &View, state: &NodeState, counts: &Counts) -> String {
 }
 
 fn any_may_be_stopped(view: &View, state: &NodeState) -> bool {
-    view.map.nodes.keys().all(|&node| stop::risks(view, &state.voters, &[node], true).is_empty())
+    view.map.nodes.keys().all(|&node| stop::risks(view, &state.electorates, &[node], true).is_empty())
 }
 
 /// The text for people.
@@ -286,6 +301,7 @@ pub fn json(view: &View, state: &NodeState) -> String {
     let map = &view.map;
     let counts = count(view, state.me);
     let shares = shares(view);
+    let (voters, voters_missing) = (state.voters(), state.voters_missing(view));
     let nodes = map.nodes.iter().map(|(&id, record)| {
         let (primary, holder) = shares.get(&id).copied().unwrap_or_default();
         Object::new()
@@ -304,7 +320,7 @@ pub fn json(view: &View, state: &NodeState) -> String {
             .text("membership", membership_word(record))
             .raw("primary", primary)
             .raw("copies", holder)
-            .raw("voter", state.voters.contains(&id))
+            .raw("voter", voters.contains(&id))
             .raw("linked", state.reaches(id))
             .end()
     });
@@ -316,13 +332,14 @@ pub fn json(view: &View, state: &NodeState) -> String {
         .text("me", state.me)
         .text("state", verdict(view, state, &counts))
         .raw("ok", ok)
-        .raw("ready", ok && counts.short == 0 && counts.moving == 0)
+        .raw("ready", ok && counts.short == 0 && counts.moving == 0 && voters_missing == 0)
         .raw("epoch", map.epoch)
         .raw("membership_epoch", map.membership_epoch)
         .raw("term", state.term)
         .raw("peer_protocol", map.version())
         .text("leader", leader)
-        .raw("voters", state.voters.len())
+        .raw("voters", voters.len())
+        .raw("voters_missing", voters_missing)
         .raw("lease_left_ms", state.lease_left.map_or(-1, |left| left.as_millis() as i64))
         .raw("partitions", map.partitions)
         .raw("replication", map.replication)
@@ -351,6 +368,7 @@ mod tests {
             me: NodeId(1),
             lease_left: Some(Duration::from_millis(612)),
             term: 3,
+            electorates: vec![[1, 2, 3].map(NodeId).into()],
             ..NodeState::default()
         }
     }
@@ -370,11 +388,24 @@ mod tests {
         assert!(text(&moving, &state()).contains("AT RISK: 64 partitions"), "{}", text(&moving, &state()));
         let settled = caught_up(&moving);
         assert_eq!(count(&settled, NodeId(1)).moving, 0);
-        let voters =
-            |ids: &[u64]| NodeState { voters: ids.iter().map(|&id| NodeId(id)).collect(), ..state() };
+        let voters = |ids: &[u64]| NodeState {
+            electorates: vec![ids.iter().map(|&id| NodeId(id)).collect()],
+            ..state()
+        };
         assert!(text(&settled, &voters(&[1])).contains("ask KORUM SAFE-TO-STOP"));
         let three = caught_up(&after(&settled, &join(3)));
         assert!(text(&three, &voters(&[1, 2, 3])).contains("ok: any one node may be stopped"));
+    }
+
+    #[test]
+    fn three_nodes_are_ready_only_when_each_can_be_outvoted() {
+        let three = caught_up(&after(&split(64), &join(3)));
+        let (first, all) = (BTreeSet::from([NodeId(1)]), BTreeSet::from([1, 2, 3].map(NodeId)));
+        let is_ready =
+            |electorates| json(&three, &NodeState { electorates, ..state() }).contains("\"ready\":true");
+        assert!(!is_ready(vec![first.clone()]));
+        assert!(!is_ready(vec![first, all.clone()]), "the first is needed until the change is over");
+        assert!(is_ready(vec![all]));
     }
 
     #[test]
@@ -388,9 +419,7 @@ mod tests {
         let state = NodeState { lease_left: None, ..state() };
         assert!(text(&split(64), &state).contains("NOT SERVING"));
         assert!(json(&split(64), &state).contains("\"ok\":false"));
-        let voters = [1, 2, 3].map(NodeId).into();
-        let alone = NodeState { voters, ..state };
-        let told = text(&grown(64), &alone);
+        let told = text(&grown(64), &state);
         assert!(told.contains("NOT SERVING: 2 of 3 voters do not answer here"), "{told}");
         assert!(told.contains("up, no answer"), "{told}");
     }
@@ -406,7 +435,7 @@ mod tests {
 
     #[test]
     fn json_has_what_scripts_wait_for() {
-        let json = json(&split(64), &state());
+        let json = json(&caught_up(&after(&split(64), &join(3))), &state());
         assert!(json.starts_with('{') && json.ends_with("]}"), "{json}");
         assert!(
             json.contains(

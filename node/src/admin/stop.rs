@@ -34,10 +34,10 @@ pub enum Risk {
 
 /// What speaks against stopping all of `nodes` at the same time; nothing: they may be stopped.
 ///
-/// A node that is down already counts as stopped. `voters` are Raft's; `is_present`: the map is known to be
-/// the one in force.
+/// A node that is down already counts as stopped. `electorates` are Raft's voters, and while they change, those
+/// before and those after; `is_present`: the map is known to be the one in force.
 #[must_use]
-pub fn risks(view: &View, voters: &BTreeSet<NodeId>, nodes: &[NodeId], is_present: bool) -> Vec<Risk> {
+pub fn risks(view: &View, electorates: &[BTreeSet<NodeId>], nodes: &[NodeId], is_present: bool) -> Vec<Risk> {
     let is_up = |id: &NodeId| view.map.is_up(*id);
     let stays = |id: &NodeId| is_up(id) && !nodes.contains(id);
     let mut risks = Vec::new();
@@ -53,11 +53,12 @@ pub fn risks(view: &View, voters: &BTreeSet<NodeId>, nodes: &[NodeId], is_presen
     if partitions > 0 {
         risks.push(Risk::OnlyCopies { partitions });
     }
-    let left = voters.iter().filter(|id| stays(id)).count();
-    let changes_agreement = nodes.iter().any(|id| voters.contains(id) && is_up(id));
-    if changes_agreement && left * 2 <= voters.len() {
-        risks.push(Risk::NoQuorum { left, voters: voters.len() });
-    }
+    risks.extend(electorates.iter().find_map(|voters| {
+        let left = voters.iter().filter(|id| stays(id)).count();
+        let changes_agreement = nodes.iter().any(|id| voters.contains(id) && is_up(id));
+        (changes_agreement && left * 2 <= voters.len())
+            .then_some(Risk::NoQuorum { left, voters: voters.len() })
+    }));
     risks
 }
 
@@ -105,7 +106,7 @@ mod tests {
     }
 
     fn ask(view: &View, voters: &[u64], nodes: &[u64]) -> Vec<Risk> {
-        risks(view, &ids(voters).into_iter().collect(), &ids(nodes), true)
+        risks(view, &[ids(voters).into_iter().collect()], &ids(nodes), true)
     }
 
     #[test]
@@ -129,6 +130,14 @@ mod tests {
         assert_eq!(ask(&view, &[1], &[1]), [Risk::NoQuorum { left: 0, voters: 1 }]);
         assert_eq!(ask(&view, &[1], &[2]), []);
         assert_eq!(ask(&single(64), &[1], &[1]), [Risk::NobodyLeft]);
+    }
+
+    #[test]
+    fn while_one_voter_becomes_three_the_first_must_stay() {
+        let three = caught_up(&after(&split(64), &join(3)));
+        let changing = [ids(&[1]), ids(&[1, 2, 3])].map(BTreeSet::from_iter);
+        assert_eq!(risks(&three, &changing, &ids(&[1]), true), [Risk::NoQuorum { left: 0, voters: 1 }]);
+        assert_eq!(risks(&three, &changing, &ids(&[2]), true), []);
     }
 
     #[test]

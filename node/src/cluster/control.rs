@@ -16,6 +16,7 @@ use korum_protocol::peer::message::{
 use korum_protocol::peer::wire::{decode, encode};
 use tokio::time::{sleep, timeout};
 
+use super::Run;
 use super::ask::exchange;
 use super::coordinator::has_only_copies;
 use super::liveness::Why;
@@ -350,7 +351,7 @@ async fn leave(shared: &Shared, node: NodeId, incarnation: Incarnation, why: Why
 /// what the others leave to whom.
 struct Departing<'a> {
     shared: &'a Shared,
-    run: (NodeId, Incarnation),
+    run: Run,
 }
 
 impl<'a> Departing<'a> {

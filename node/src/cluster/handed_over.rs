@@ -8,11 +8,10 @@ use std::collections::VecDeque;
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::{ClusterMap, View};
 
+use super::Run;
+
 /// Runs that are remembered: two rolling restarts of a large cluster. Older ones count as failed.
 const RUNS_MAX: usize = 256;
-
-/// One run of a node.
-pub type Run = (NodeId, Incarnation);
 
 /// The run that a map knows of one of its nodes.
 #[must_use]

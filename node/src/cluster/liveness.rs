@@ -14,6 +14,7 @@ use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::apply::REST_SINCE;
 use korum_protocol::map::{ClusterMap, Liveness, LossPolicy, MapChange};
 
+use super::Run;
 use super::lease::{Grants, Timing};
 use crate::env::Tick;
 use crate::env::mistake::{Mistake, makes};
@@ -98,7 +99,7 @@ pub struct Watch {
     met: BTreeMap<NodeId, Met>,
     /// The last run of this node, or of one that has come back, was stopped in good order and left its copies.
     pub was_stopped: bool,
-    links: BTreeMap<(NodeId, Incarnation), u32>,
+    links: BTreeMap<Run, u32>,
     observing_since: Tick,
     looked: Tick,
     /// When losses were last refused: who accepts those that there are has not given up on resting nodes.
@@ -325,7 +326,7 @@ impl Watch {
     fn leave_resting_for_last(
         &self,
         decisions: &mut Vec<Decision>,
-        others: &[(NodeId, Incarnation)],
+        others: &[Run],
         timing: &Timing,
         now: Tick,
     ) {
@@ -343,9 +344,8 @@ impl Watch {
         let are_there = |node: &NodeId| {
             let since =
                 self.seen.get(node).and_then(|seen| seen.gone).map_or(lately, |gone| gone.max(lately));
-            let heard = |(other, run): &(NodeId, Incarnation)| {
-                self.seen.get(other).filter(|seen| seen.incarnation == *run)?.heard
-            };
+            let heard =
+                |(other, run): &Run| self.seen.get(other).filter(|seen| seen.incarnation == *run)?.heard;
             others.iter().all(|other| heard(other).is_some_and(|heard| heard >= since))
         };
         decisions.retain(|decision| match decision {

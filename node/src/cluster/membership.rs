@@ -134,6 +134,16 @@ fn one_less(situation: &Situation<'_>, goal: BTreeSet<NodeId>) -> BTreeSet<NodeI
     next
 }
 
+/// How many of so many members vote.
+#[must_use]
+pub fn voters_for(members: usize) -> usize {
+    match members {
+        0..3 => 1,
+        3..5 => 3,
+        _ => 5,
+    }
+}
+
 fn choose_voters(situation: &Situation<'_>) -> BTreeSet<NodeId> {
     let Situation { me, map, raft, .. } = situation;
     let belongs = |node: &NodeId| belongs(map, node);
@@ -146,12 +156,7 @@ fn choose_voters(situation: &Situation<'_>) -> BTreeSet<NodeId> {
         let is_there = !is_lost(node) && !is_excluded(node);
         belongs(node) || raft.voters.contains(node) && is_there && (situation.holds)(*node)
     };
-    let members = map.nodes.keys().filter(|node| stays(node)).count();
-    let wanted = match members {
-        0..3 => 1,
-        3..5 => 3,
-        _ => 5,
-    };
+    let wanted = voters_for(map.nodes.keys().filter(|node| stays(node)).count());
     let mut chosen: BTreeSet<NodeId> = raft.voters.iter().copied().filter(stays).collect();
     let mut candidates: BTreeSet<NodeId> = map
         .nodes

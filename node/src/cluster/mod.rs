@@ -43,7 +43,6 @@ use tokio::sync::{oneshot, watch};
 use crate::env::Clock;
 use crate::executor::lock;
 use crate::net::peer::{LocalPeer, NodeTls, OnConnection, PeerEvent, PeerRpc, Trouble};
-use handed_over::Run;
 use korum_raft::{Consensus, ProposeError};
 use lease::{Lease, Timing};
 use liveness::Why;
@@ -63,6 +62,9 @@ const LEAVE: Duration = Duration::from_secs(2);
 const HANDED_OVER: Duration = Duration::from_millis(100);
 /// Longest time for another node to say that its scripts are told to end.
 const KILL: Duration = Duration::from_secs(1);
+
+/// One run of a node.
+pub type Run = (NodeId, Incarnation);
 
 /// How this node takes part.
 #[derive(Clone)]

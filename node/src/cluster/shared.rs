@@ -13,6 +13,7 @@ use korum_protocol::map::{Addresses, Registration, View};
 use korum_protocol::peer::message::LeaderHint;
 use tokio::sync::{Notify, RwLock, mpsc, watch};
 
+use super::Run;
 use super::handed_over::HandedOver;
 use super::identity::Identity;
 use super::lease::{Grants, Lease, Timing};
@@ -118,7 +119,7 @@ pub(super) struct Leading {
     /// This node gives its cluster up to join another: nobody joins it any more.
     pub given_up: bool,
     /// Runs whose end (or exclusion) is being proposed.
-    pub proposing: BTreeSet<(NodeId, Incarnation)>,
+    pub proposing: BTreeSet<Run>,
     /// A step of membership is under way.
     pub stepping: bool,
     /// Until then it takes no proposals: it is about to go.

@@ -138,12 +138,12 @@ fn answer(
 pub fn safe_to_stop(
     args: Args<'_>,
     view: &View,
-    voters: &BTreeSet<NodeId>,
+    electorates: &[BTreeSet<NodeId>],
     is_present: bool,
     reply: &mut ReplyWriter<'_>,
 ) {
     match args.tail(2).iter().map(|name| find(view, name)).collect::<Result<Vec<_>, _>>() {
-        Ok(nodes) => reply.lines(&stop::text(&nodes, &stop::risks(view, voters, &nodes, is_present))),
+        Ok(nodes) => reply.lines(&stop::text(&nodes, &stop::risks(view, electorates, &nodes, is_present))),
         Err(text) => reply.error(&text),
     }
 }
@@ -387,7 +387,7 @@ mod tests {
         assert!(ask("plan remove", Resp2).starts_with("-ERR name the nodes"));
         let may_stop = |name: &str| {
             answer_line(&format!("korum safe-to-stop {name}"), Resp2, |args, reply| {
-                safe_to_stop(args, &view, &BTreeSet::new(), false, reply);
+                safe_to_stop(args, &view, &[], false, reply);
             })
         };
         assert!(may_stop("127.0.0.1:7002").contains("cannot tell"));

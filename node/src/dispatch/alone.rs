@@ -291,7 +291,7 @@ pub(super) async fn catch_up(node: &Node) -> Result<(), String> {
 async fn safe_to_stop(node: &Node, args: &Args<'_>, reply: &mut ReplyWriter<'_>) {
     let is_present = node.is_leased() && catch_up(node).await.is_ok();
     let view = node.view();
-    korum::safe_to_stop(*args, &view, &snapshot::state(node, &view).voters, is_present, reply);
+    korum::safe_to_stop(*args, &view, &node.cluster().consensus().electorates(), is_present, reply);
 }
 
 /// `INFO [section …]`

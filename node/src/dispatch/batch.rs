@@ -32,7 +32,7 @@ use super::room::{RoomMade, Which, allowance};
 use super::slices::ARGUMENTS_MAX;
 use super::transaction::Composed;
 use super::turn::{Patron, Wanted};
-use crate::cluster::handed_over::Run;
+use crate::cluster::Run;
 use crate::command::{Call, Later, Looks, Names};
 use crate::env::Tick;
 use crate::env::random::Random;

@@ -36,6 +36,7 @@ use super::own;
 use super::repeat::repeat_internal;
 use super::route::Port;
 use super::scripts::{self, NOT_BUSY};
+use crate::cluster::Run;
 use crate::command::key::rdb;
 use crate::command::unit::{Unit, put_request};
 use crate::command::{function, subcommand};
@@ -289,7 +290,7 @@ async fn tell(node: &Arc<Node>, epoch: Option<Epoch>) {
         Some(epoch) => node.reached(epoch, VALID).await.is_some(),
         None => false,
     };
-    let mut missing: Vec<(NodeId, Incarnation)> = others(node).collect();
+    let mut missing: Vec<Run> = others(node).collect();
     loop {
         let confirmed = tell_once(node, &missing).await;
         let present: Vec<_> = others(node).collect();
@@ -302,7 +303,7 @@ async fn tell(node: &Arc<Node>, epoch: Option<Epoch>) {
 }
 
 /// The other nodes that are up.
-fn others(node: &Node) -> impl Iterator<Item = (NodeId, Incarnation)> + use<> {
+fn others(node: &Node) -> impl Iterator<Item = Run> + use<> {
     let (view, me) = (node.view(), node.id());
     let others: Vec<_> = view
         .map
@@ -315,7 +316,7 @@ fn others(node: &Node) -> impl Iterator<Item = (NodeId, Incarnation)> + use<> {
 }
 
 /// Those of these nodes that confirm that they have heard of a change.
-async fn tell_once(node: &Arc<Node>, others: &[(NodeId, Incarnation)]) -> Vec<(NodeId, Incarnation)> {
+async fn tell_once(node: &Arc<Node>, others: &[Run]) -> Vec<Run> {
     let mut request = BytesMut::new();
     let words: [&[u8]; 3] = [b"KORUM", b"SCRIPT", b"DOUBT"];
     encode_request(&words, &mut request);

@@ -9,7 +9,7 @@ use korum_protocol::map::{PartitionId, View};
 
 use super::batch::Batch;
 use super::parts::Task;
-use crate::cluster::handed_over::Run;
+use crate::cluster::Run;
 use crate::node::Node;
 
 /// Writes that were answered by their primaries alone. A bit for each partition, since every such write passes here.

@@ -89,7 +89,7 @@ metrics! {
     Gauge "korum_raft_term" [] "Raft's term." |it, out| out.one(it.info.state.term);
     Gauge "korum_raft_leader" [] "1 if this node leads Raft: the sum over all nodes is 1." |it, out| out.one(u8::from(it.info.state.leader == Some(it.info.state.me)));
     Gauge "korum_raft_leader_known" [] "1 if this node knows who leads." |it, out| out.one(u8::from(it.info.state.leader.is_some()));
-    Gauge "korum_raft_voter" [] "1 if this node votes." |it, out| out.one(u8::from(it.info.state.voters.contains(&it.info.state.me)));
+    Gauge "korum_raft_voter" [] "1 if this node votes." |it, out| out.one(u8::from(it.info.state.voters().contains(&it.info.state.me)));
     Gauge "korum_nodes" ["liveness"] "Nodes of the cluster that are up or down, as this node sees it." |it, out| {
         let (all, up) = it.info.nodes;
         out.of(&["up"], up);

@@ -13,7 +13,8 @@ use super::super::assemble::{DOWN, UNKNOWN};
 use super::super::batch::Batch;
 use super::super::route::{Route, route};
 use super::{Blocking, LOOK_AGAIN, Step, run_now};
-use crate::cluster::handed_over::{Run, run_of};
+use crate::cluster::Run;
+use crate::cluster::handed_over::run_of;
 use crate::env::Tick;
 use crate::net::forward::{Answer, ForwardError, Pending};
 

@@ -68,7 +68,8 @@ impl Cluster {
         });
     }
 
-    /// Waits until every running node says: all running nodes up, one epoch, every slot served, nothing moving.
+    /// Waits until every running node says: all running nodes up, one epoch, every slot served, nothing moving, no
+    /// voter missing.
     pub fn wait_ready(&self, limit: Duration) {
         wait::until("the cluster is ready", limit, || {
             self.running().into_iter().for_each(|index| self.assert_alive(index));
@@ -115,6 +116,9 @@ pub fn ready(ports: &[u16]) -> Result<(), String> {
         let moving = moving(&status);
         if moving != 0 {
             return Err(format!("the node of port {port} sees {moving} partitions moving"));
+        }
+        if let Some(missing @ 1..) = status["voters_missing"].as_u64() {
+            return Err(format!("the node of port {port} sees {missing} voters missing"));
         }
         epochs.insert(status["epoch"].as_u64());
     }
