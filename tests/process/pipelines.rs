@@ -131,6 +131,7 @@ fn writes_in_rows_outlive_their_primary_with_their_deadlines() {
     let forms = [
         ("SET # #", -1),
         ("SET # # EX 1000", 1000),
+        ("MSET # #", -1),
         ("set # # px 2000000", 2000),
         ("SETEX # 3000 #", 3000),
         ("PSETEX # 4000000 #", 4000),
@@ -187,6 +188,34 @@ fn keys_that_rows_remove_are_counted_once_and_stay_removed_behind_their_primary(
     let mut client = cluster.client(1);
     let mut count = |keys| client.call(&format!("EXISTS{}", named(keys))).expect("EXISTS").integer();
     assert_eq!([0..550, 50..150, 300..400].map(&mut count), [200, 100, 100].map(Some));
+}
+
+#[test]
+fn rows_find_keys_of_any_type_and_none_that_has_ended() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(3, &["--partitions", "64"]);
+    let mut client = cluster.client(0);
+    let mut each = |form: &str| {
+        let requests: Vec<_> = (0..100).map(|at| words(&form.replace('#', &at.to_string()))).collect();
+        client.pipeline(&requests).expect("replies")
+    };
+    let fills = ["SET text# v", "RPUSH list# v", "SET ended# v PX 1", "HSET part# a 1 b 2"];
+    let ends = ["HPEXPIRE part# 1 FIELDS 1 a", "HSETEX fields# PX 1 FIELDS 1 a 1"];
+    for form in fills.into_iter().chain(ends) {
+        assert!(each(form).iter().all(|reply| reply.error().is_none()), "{form}");
+    }
+    assert!(each("SET last v PX 2").iter().all(Reply::is_ok));
+    wait::so("the last have expired", || each("GET last")[0] == Reply::Null);
+    for (name, count) in [("ended", 0), ("fields", 0), ("part", 1), ("text", 1), ("list", 1), ("none", 0)] {
+        assert_eq!(each(&format!("EXISTS {name}#")), vec![Reply::Integer(count); 100], "{name}");
+    }
+    let figures =
+        || ["commands_in_rows", "keyspace_hits", "keyspace_misses"].map(|name| cluster.figure(name));
+    let before = figures();
+    assert_eq!(each("EXISTS text#").len() + each("EXISTS none#").len(), 200);
+    let [in_rows, hits, misses] = figures();
+    assert!(in_rows > before[0] + 20, "a third of them is for this node");
+    assert_eq!([hits - before[1], misses - before[2]], [100, 100]);
 }
 
 #[test]

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use korum_protocol::command::{CommandId, CommandSpec};
-use korum_protocol::id::{Epoch, Incarnation, NodeId};
+use korum_protocol::id::Epoch;
 use korum_protocol::limits::KEY_BYTES_MAX;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;

@@ -1,4 +1,4 @@
-//! Rows of `GET`, `MGET` and `SET` of short strings, also with a time to live, and of `DEL`: what caches are asked most.
+//! Rows of `GET` and `SET` of short strings, also with a time to live, of `DEL` and of `EXISTS`: what caches are asked most.
 //!
 //! For: running them with no step that only other commands need. The partitions of a row are held together
 //! (`store::row`), and a command runs at once if nothing but the string itself has to be looked at or changed. The first
@@ -156,6 +156,12 @@ impl Batch {
             }
             let has_changed = match request.value {
                 None if request.removes() => self.delete(node, partition, id, place, caller),
+                None if request.command == CommandId::Exists => {
+                    self.exists(node, partition, id, place, caller).map(|is_there| {
+                        self.reply(caller.version).integer(is_there.into());
+                        false
+                    })
+                }
                 None => self.get(node, partition, id, place, caller).then_some(false),
                 Some(value) => self.set(node, partition, id, place, value, request.ttl_ms).then_some(true),
             };
@@ -238,8 +244,38 @@ impl Batch {
         place: Place<'_>,
         caller: Caller,
     ) -> bool {
+        partition.keyspace.lacks(place) && self.rely_on(node, partition, id, place, caller)
+    }
+
+    /// Reads whether a key is there, the same; `None` with nothing done.
+    #[inline(never)]
+    pub(super) fn exists(
+        &mut self,
+        node: &Node,
+        partition: &Held<'_>,
+        id: PartitionId,
+        place: Place<'_>,
+        caller: Caller,
+    ) -> Option<bool> {
+        let is_there = partition.keyspace.has_undue(place, self.means.now_ms)?;
+        self.rely_on(node, partition, id, place, caller).then(|| {
+            self.means.looks.found(is_there);
+            is_there
+        })
+    }
+
+    /// Makes a look at a key a read of the command opened last; false if the partition admits none now.
+    #[inline]
+    fn rely_on(
+        &mut self,
+        node: &Node,
+        partition: &Held<'_>,
+        id: PartitionId,
+        place: Place<'_>,
+        caller: Caller,
+    ) -> bool {
         let primary = admitting_reads(&partition.role, &partition.keyspace, caller.database, place);
-        let Some(primary) = primary.filter(|_| partition.keyspace.lacks(place)) else { return false };
+        let Some(primary) = primary else { return false };
         let position = self.settle_read(primary, &partition.history, caller);
         self.note(node, place.key, id, position, false);
         true

@@ -203,8 +203,8 @@ impl Whole<'_> {
         }
     }
 
-    /// Removes keys as a row of `DEL`s would, or finds that they are not there, and marks those as done; how many were removed.
-    /// The others are brought nearer.
+    /// Removes or finds keys as a row of `DEL`s or `EXISTS` would, and marks those as done; how many were there. Of a `TOUCH`
+    /// only the missing ones are done. The others are brought nearer.
     fn count_row(&self, batch: &mut Batch, keys: &[Key], are_done: &mut [bool]) -> i64 {
         let (node, caller) = (self.node, self.caller);
         let places = self.places_here(keys, Store::fetch_for_any);
@@ -212,7 +212,7 @@ impl Whole<'_> {
         if !batch.takes_short_rows(caller) || batch.is_given_up() {
             return 0;
         }
-        let mut removed = SmallVec::<[&[u8]; AT_ONCE]>::new();
+        let (mut removed, mut found) = (SmallVec::<[&[u8]; AT_ONCE]>::new(), 0);
         let here = keys.iter().zip(are_done).filter(|(key, _)| self.is_here(**key));
         for (at, (key, is_done)) in here.enumerate() {
             let (Some(held), mut spare) = (row.partition(at), None) else { continue };
@@ -223,6 +223,11 @@ impl Whole<'_> {
                     continue;
                 };
                 removed.extend(was_there.then_some(name));
+            } else if self.spec.id == CommandId::Exists {
+                let Some(is_there) = batch.exists(node, held, key.partition, place, caller) else {
+                    continue;
+                };
+                found += usize::from(is_there);
             } else if batch.miss(node, held, key.partition, place, caller) {
                 batch.means.looks.found(false);
             } else {
@@ -232,7 +237,7 @@ impl Whole<'_> {
             batch.effort += if self.is_write() { WRITE } else { READ };
         }
         track::announce_row(node, removed.iter().copied());
-        removed.len() as i64
+        (removed.len() + found) as i64
     }
 
     /// Runs the part of a key, whose reply is in the batch's scratch then; false if it is left as a task.

@@ -284,6 +284,14 @@ impl Keyspace {
         self.table.find(place.position, place.key).is_none()
     }
 
+    /// Is a key there? `None` if it, or one of its fields, has expired and is not removed yet.
+    #[must_use]
+    #[inline]
+    pub fn has_undue(&self, place: Place<'_>, now_ms: u64) -> Option<bool> {
+        let Some(slot) = self.table.find(place.position, place.key) else { return Some(false) };
+        (self.table.get(slot).first_due() >= now_ms).then_some(true)
+    }
+
     /// Changes the living value of `place` in place.
     pub fn change<R>(&mut self, place: Place<'_>, change: impl FnOnce(&mut Value) -> R) -> Option<R> {
         let slot = self.table.find(place.position, place.key)?;

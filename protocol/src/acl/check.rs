@@ -87,7 +87,8 @@ impl Rules {
     /// Would [`Self::check`] allow this request?
     #[must_use]
     pub fn allow_short(&self, request: &Short<'_>) -> bool {
-        let access = Access { reads: !request.writes(), writes: request.writes() };
+        let writes = request.writes();
+        let access = Access { reads: !writes && request.command != CommandId::Exists, writes };
         std::iter::once(&self.root).chain(&self.selectors).any(|selector| {
             selector.commands.allow(request.command, Some(request.key))
                 && selector.keys.allow(request.key, access)
@@ -193,8 +194,8 @@ mod tests {
     proptest! {
         #[test]
         fn short_requests_are_allowed_as_any_others(
-            words in subsequence(vec!["%R~a*", "%W~*b", "~c", "+@read", "+set|ab", "+setex", "+psetex", "-mget", "+del", "+unlink", "(~* +set)", "(%R~b +get)"], 0..11),
-            line in select(vec!["GET k", "MGET k", "SET k get", "SET k v EX 5", "SETEX k 5 v", "PSETEX k 5 v", "DEL k", "UNLINK k"]),
+            words in subsequence(vec!["%R~a*", "%W~*b", "~c", "+@read", "+set|ab", "+setex", "+psetex", "-mget", "+del", "+unlink", "+mset", "(~* +set)", "(%R~b +get)"], 0..11),
+            line in select(vec!["GET k", "MGET k", "SET k get", "SET k v EX 5", "SETEX k 5 v", "PSETEX k 5 v", "DEL k", "UNLINK k", "EXISTS k", "MSET k v"]),
             key in select(vec!["a", "ab", "b", "c", "d"]),
         ) {
             let (mut rules, mut bytes, mut parser) = (Rules::default(), BytesMut::new(), RequestParser::default());

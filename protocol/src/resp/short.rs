@@ -1,5 +1,6 @@
 //! Requests of the shapes that nearly all have: `GET key`, `SET key value [EX seconds|PX ms]`, `SETEX key seconds value`
-//! or `PSETEX`, `DEL key` or `UNLINK`; and `MGET key`, as which nodes forward each key of an `MGET`.
+//! or `PSETEX`, `DEL key` or `UNLINK`, `EXISTS key`; and `MGET key` and `MSET key value`, as which nodes forward each key
+//! of such a command.
 //!
 //! For: knowing them at a glance. What is of another shape, or not whole, or wrong, is nothing to this room.
 //! Not here: all other requests (`request`), which also parses these, to the same arguments, and reads short strings
@@ -36,6 +37,8 @@ impl<'a> Short<'a> {
         match self.command {
             CommandId::Get => "get",
             CommandId::MGet => "mget",
+            CommandId::Exists => "exists",
+            CommandId::MSet => "mset",
             CommandId::SetEx => "setex",
             CommandId::PSetEx => "psetex",
             CommandId::Del => "del",
@@ -68,9 +71,13 @@ impl<'a> Short<'a> {
                 Some(rest) => (CommandId::Get, rest),
                 None => (CommandId::Del, word(b"del", rest)?),
             },
-            b"*2\r\n$6\r\n" => (CommandId::Unlink, word(b"unlink", rest)?),
+            b"*2\r\n$6\r\n" => match word(b"exists", rest) {
+                Some(rest) => (CommandId::Exists, rest),
+                None => (CommandId::Unlink, word(b"unlink", rest)?),
+            },
             b"*3\r\n$3\r\n" | b"*5\r\n$3\r\n" => (CommandId::Set, word(b"set", rest)?),
             b"*2\r\n$4\r\n" => (CommandId::MGet, word(b"mget", rest)?),
+            b"*3\r\n$4\r\n" => (CommandId::MSet, word(b"mset", rest)?),
             b"*4\r\n$5\r\n" => (CommandId::SetEx, word(b"setex", rest)?),
             b"*4\r\n$6\r\n" => (CommandId::PSetEx, word(b"psetex", rest)?),
             _ => return None,
@@ -150,7 +157,8 @@ mod tests {
     /// Requests, whole or cut, some with a byte that is wrong.
     fn bytes() -> impl Strategy<Value = Vec<u8>> {
         let name = proptest::sample::select(vec![
-            "GET", "set", "SeT", "gEt", "SETex", "pSETEX", "SETNX", "DEL", "GETS", "mGET", "unLink", "EXISTS",
+            "GET", "set", "SeT", "gEt", "SETex", "pSETEX", "SETNX", "DEL", "GETS", "mGET", "unLink",
+            "EXISTS", "Mset", "EXPIRE",
         ]);
         let of = |words: &'static [&str]| proptest::sample::select(words).prop_map(Vec::from);
         let word = prop_oneof![
@@ -187,6 +195,8 @@ mod tests {
             [_, _] if is(0, "mget") => (CommandId::MGet, None, 0),
             [_, _] if is(0, "del") => (CommandId::Del, None, 0),
             [_, _] if is(0, "unlink") => (CommandId::Unlink, None, 0),
+            [_, _] if is(0, "exists") => (CommandId::Exists, None, 0),
+            [_, _, value] if is(0, "mset") => (CommandId::MSet, Some(value), 0),
             [_, _, value] if is(0, "set") => (CommandId::Set, Some(value), 0),
             [_, _, time, value] if is(0, "setex") => (CommandId::SetEx, Some(value), 1000 * count(time)?),
             [_, _, time, value] if is(0, "psetex") => (CommandId::PSetEx, Some(value), count(time)?),
