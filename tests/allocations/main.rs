@@ -181,14 +181,20 @@ fn pipelined_commands_take_no_allocation_each() {
     }
     assert!(allocating.is_empty(), "{allocating:#?}");
 
-    // Neither do events that nobody hears, or changes of keys that no cache has.
+    // A transaction of several slots takes some, but none for each slot.
+    let each = |form: &str| (0..100).map(|at| form.replace('#', &at.to_string())).collect::<String>();
+    let many = format!("MULTI; MGET{}{}; EXEC", each(" k#"), each("; SET k# value"));
+    run(&mut clients[0], "CONFIG SET cross-slot-transactions yes", 1);
+    assert!((0..ATTEMPTS).any(|_| run(&mut clients[0], &many, TIMES / 100) < TIMES / 3));
+
+    // None is taken for events that nobody hears, or changes of keys that no cache has.
     let mut listeners = [&first, &second].map(Node::connect);
     for listener in &mut listeners {
         run(listener, "CONFIG SET notify-keyspace-events KEA; CLIENT TRACKING ON; PSUBSCRIBE *:expired", 1);
     }
     assert!(clients.iter_mut().all(|client| takes_none(client, "SET k value EX 900")));
 
-    // Neither does the check of a user's rights, or a key of another database.
+    // Nor for the check of a user's rights, or a key of another database.
     for client in &mut clients {
         run(client, "ACL SETUSER app on >secret ~k* +@all -@dangerous; AUTH app secret; SELECT 1", 1);
         assert!(takes_none(client, "SET k value; GET k") && takes_none(client, "HSET kh a 1; HGET kh a"));

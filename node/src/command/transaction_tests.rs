@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use rand::SeedableRng;
 
 use super::super::testing::NOW_MS;
-use super::super::unit::{UnitWriter, Watched, put_watch};
+use super::super::unit::{Watched, put_watch, request_of};
 use super::super::{Allowance, Call, Looks, Names};
 use crate::dispatch::execute;
 use crate::env::random::Random;
@@ -67,11 +67,8 @@ impl Room {
     }
 
     fn exec(&mut self, watched: &[Watched], lines: &[&str]) -> String {
-        let mut writer = UnitWriter::default();
-        for line in lines {
-            writer.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>(), &Source::none());
-        }
-        self.run(CommandId::KorumExec, &writer.finish(0, watched, false).flat())
+        let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+        self.run(CommandId::KorumExec, &request_of(0, watched, &commands))
     }
 
     fn watch(&mut self, key: &str) -> Watched {

@@ -9,7 +9,7 @@
 //! The watched keys follow, then the arguments of all commands, one command after the other, as they came in: so long
 //! ones are found in the request's buffer, and nothing is parsed twice.
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BufMut};
 use korum_protocol::command::{CommandId, CommandSpec, resolve};
 use korum_protocol::id::{Epoch, Position};
 use korum_protocol::resp::reply::encode_header;
@@ -36,34 +36,13 @@ pub struct Watched {
     pub swaps: u64,
 }
 
-/// Collects the commands of a unit.
-#[derive(Default)]
-pub struct UnitWriter {
-    counts: Vec<usize>,
-    body: Rope,
-}
-
-impl UnitWriter {
-    /// Appends a command of so many arguments, which `put` appends as bulk strings.
-    pub fn push(&mut self, count: usize, put: impl FnOnce(&mut Rope)) {
-        self.counts.push(count);
-        put(&mut self.body);
-    }
-
-    /// Appends a command, whose words may be parts of `source`.
-    pub fn push_words(&mut self, words: &[&[u8]], source: &Source) {
-        self.push(words.len(), |body| put_bulks(words.iter().copied(), source, body));
-    }
-
-    /// The whole request. `reads_only`: none of the commands writes.
-    #[must_use]
-    pub fn finish(self, slot: u16, watched: &[Watched], reads_only: bool) -> Rope {
-        let room = self.body.copied().len() + 4 * self.counts.len() + 64 * (1 + watched.len());
-        let mut request = Rope::from(BytesMut::with_capacity(room));
-        put_front(slot, watched.iter(), self.counts.iter().copied(), reads_only, &mut request);
-        request.append(&self.body);
-        request
-    }
+/// The request of a unit that may write, of the words of its commands.
+#[cfg(test)]
+pub fn request_of(slot: u16, watched: &[Watched], commands: &[Vec<impl AsRef<[u8]>>]) -> bytes::Bytes {
+    let mut request = Rope::new();
+    put_front(slot, watched.iter(), commands.iter().map(Vec::len), false, &mut request);
+    commands.iter().flatten().for_each(|word| put_word(word.as_ref(), &mut request));
+    request.into_bytes()
 }
 
 /// Appends all of a unit that stands before its commands, which have so many arguments each.
@@ -228,7 +207,7 @@ mod tests {
 
     #[test]
     fn megabytes_of_short_arguments_are_handed_on_as_they_came() {
-        let (mut came, mut parser) = (BytesMut::new(), RequestParser::unlimited());
+        let (mut came, mut parser) = (bytes::BytesMut::new(), RequestParser::unlimited());
         encode_request(&vec!["$".repeat(5000); 500], &mut came);
         let source = Source::of(came.freeze());
         let tail = parser.whole(source.buffer()).expect("a request").tail(2);
@@ -252,11 +231,7 @@ mod tests {
                     Watched { key: key.into(), since, swaps }
                 })
                 .collect();
-            let mut writer = UnitWriter::default();
-            for command in &commands {
-                writer.push_words(&command.iter().map(Vec::as_slice).collect::<Vec<_>>(), &Source::none());
-            }
-            let request = writer.finish(slot, &watched, false).into_bytes();
+            let request = request_of(slot, &watched, &commands);
             let mut parser = RequestParser::new(RequestLimits::default());
             prop_assert_eq!(parser.parse(&request), Ok(Parsed::Request { consumed: request.len() }));
             let args = parser.args(&request);

@@ -147,6 +147,16 @@ impl Batch {
         reply
     }
 
+    /// The same; a short one shares its allocation with others.
+    pub(super) fn kept_reply_to(&mut self, command: usize) -> Rope {
+        let mut scratch = std::mem::take(&mut self.scratch);
+        scratch.clear();
+        self.reply_of(command, &self.commands[command], self.tasks_of(command..command + 1), &mut scratch);
+        let reply = self.own.take_reply(&mut scratch);
+        self.scratch = scratch;
+        reply
+    }
+
     pub(super) fn tasks_of(&self, commands: Range<usize>) -> &[Task] {
         let before = |command| self.tasks.partition_point(|task| task.command < command);
         &self.tasks[before(commands.start)..before(commands.end)]

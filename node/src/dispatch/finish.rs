@@ -287,7 +287,7 @@ impl Batch {
             }
             self.scratch.clear();
             if self.execute_for(node, command, partition, spec, &args, caller, Into::Scratch) {
-                let reply = std::mem::take(&mut self.scratch);
+                let reply = self.own.take_reply(&mut self.scratch);
                 copied += if self.tasks[at].is_element { reply.copied().len() } else { 0 };
                 self.take_reply(at, reply);
                 if copied >= COPIED_BYTES_MAX || self.commands[command].is_inner && self.effort >= tired {

@@ -134,7 +134,38 @@ pub(super) fn submit(
     request: Bytes,
     caller: Caller,
 ) {
-    let mut parser = RequestParser::unlimited();
+    submit_by(&mut RequestParser::unlimited(), batch, node, view, partition, request, caller);
+}
+
+/// The same for the request that `write` appends; a short one takes no allocation of its own.
+pub(super) fn submit_written(
+    batch: &mut Batch,
+    node: &Node,
+    view: &View,
+    partition: PartitionId,
+    caller: Caller,
+    write: impl FnOnce(&mut Rope),
+) {
+    DESK.with_borrow_mut(|(request, parser)| {
+        request.clear();
+        write(request);
+        if request.len() >= HELD_BYTES_MIN {
+            return submit_rope(batch, node, view, partition, take(request), caller);
+        }
+        let request = batch.own.keep(request.copied()).freeze();
+        submit_by(parser, batch, node, view, partition, request, caller);
+    });
+}
+
+fn submit_by(
+    parser: &mut RequestParser,
+    batch: &mut Batch,
+    node: &Node,
+    view: &View,
+    partition: PartitionId,
+    request: Bytes,
+    caller: Caller,
+) {
     let args = parser.whole(&request).expect("a request that was just encoded");
     let spec = command_of(&args);
     let is_here = view.row(partition).primary == Some(node.id());
@@ -146,7 +177,7 @@ pub(super) fn submit(
     }
 }
 
-/// The same for one that may hold long strings. If joining them is lengthy, that is left to [`Batch::join_request`], and
+/// As [`submit`], for one that may hold long strings. If joining them is lengthy, that is left to [`Batch::join_request`], and
 /// the batch takes no more commands.
 pub(super) fn submit_rope(
     batch: &mut Batch,

@@ -221,7 +221,7 @@ fn likely_keys(spec: &CommandSpec, arguments: usize) -> Range<usize> {
     match spec.id {
         Eval | EvalRo | EvalSha | EvalShaRo | FCall | FCallRo => 3..4,
         KorumEval | KorumEvalRo => 6..7,
-        KorumFCall | KorumFCallRo => 5..6,
+        KorumFCall | KorumFCallRo | KorumExec | KorumExecRo => 5..6,
         Del | Unlink | Exists | Touch | MGet if arguments <= 1 + KEYS_AHEAD_MAX => 1..arguments,
         _ if spec.first_key == 1 && spec.flags.intersects(Flags::READONLY.union(Flags::WRITE)) => 1..2,
         _ => 0..0,

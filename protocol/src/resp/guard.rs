@@ -4,6 +4,8 @@
 //! is built: depth, lengths, counts and the whole size are bounded here.
 //! Not here: values (`decode`). Streamed types (`$?`, `*?`) are refused: no server of ours sends them.
 
+use smallvec::SmallVec;
+
 use super::decode::DecodeError;
 use crate::limits::{BULK_BYTES_MAX, LINE_BYTES_MAX, REPLY_BYTES_MAX, REPLY_DEPTH_MAX, REPLY_ELEMENTS_MAX};
 
@@ -17,7 +19,7 @@ pub(super) struct Guard {
     /// Length of the bulk string whose body starts at `position`.
     body: Option<usize>,
     /// Values still missing, per open aggregate; empty between two replies.
-    missing: Vec<u64>,
+    missing: SmallVec<[u64; 4]>,
     /// Values promised by all headers of this reply.
     elements: u64,
     /// Bytes looked at so far, to show that the work is linear.

@@ -5,7 +5,7 @@ use korum_protocol::resp::request::RequestParser;
 
 use super::*;
 use crate::command::testing::Bench;
-use crate::command::unit::UnitWriter;
+use crate::command::unit::request_of;
 
 /// So many items, and so many bytes, are lengthy.
 const MANY: usize = 8192;
@@ -187,11 +187,8 @@ fn a_transaction_is_lengthy_by_all_of_its_commands() {
     let reputation = Reputation::default();
     reputation.note(Name::of_script(&digest_again(b"slow()")), LENGTHY, true);
     let is_lengthy = |lines: &[&str]| {
-        let mut unit = UnitWriter::default();
-        for line in lines {
-            unit.push_words(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>(), &Source::none());
-        }
-        let (request, mut parser) = (unit.finish(0, &[], false).into_bytes(), RequestParser::unlimited());
+        let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+        let (request, mut parser) = (request_of(0, &[], &commands), RequestParser::unlimited());
         let (args, keyspace) = (&parser.whole(&request).unwrap(), &bench.keyspace);
         let names = &Names::new(&keyspace.databases, 0, false);
         let (spec, reputation) = (resolve(args).unwrap(), &reputation);

@@ -17,7 +17,7 @@ use korum_protocol::rope::Rope;
 use super::super::batch::Batch;
 use super::super::caller::Caller;
 use super::super::keyless::Asker;
-use super::super::own::submit_rope;
+use super::super::own::submit_written;
 use super::super::parts::{Combine, Task};
 use super::super::publish::Published;
 use super::apart::{Keyless, array, in_one_piece};
@@ -63,14 +63,14 @@ pub(super) fn run(batch: &mut Batch, node: &Node, view: &View, caller: Caller, a
         batch.last().is_inner = true;
     };
     let first = batch.len();
-    for (slot, unit) in units.into_iter().map(several::Unit::request) {
+    for unit in &units {
         open_inner(batch);
-        let partition = view.partition_of_slot(slot);
+        let partition = view.partition_of_slot(unit.slot);
         if batch.len() > first + 1 && batch.is_tired(node) {
             batch.block(partition);
             batch.is_resting = true;
         }
-        submit_rope(batch, node, view, partition, unit, caller);
+        submit_written(batch, node, view, partition, caller, |out| unit.put(&taken, out));
     }
     let (units, mut parser) = (first..batch.len(), RequestParser::unlimited());
     for message in taken.commands().iter().filter(|command| command.slot.is_none()) {
@@ -125,7 +125,8 @@ impl Batch {
         for composed in std::mem::replace(&mut self.composed, later) {
             let mut replies = Vec::with_capacity(composed.units.len());
             for unit in composed.units.clone() {
-                replies.push(in_one_piece(late.remove(&unit).unwrap_or_else(|| self.reply_to(unit))).await);
+                replies
+                    .push(in_one_piece(late.remove(&unit).unwrap_or_else(|| self.kept_reply_to(unit))).await);
             }
             match &replies[..] {
                 [refusal] if composed.taken.slot().is_ok() && array(refusal).is_none() => {

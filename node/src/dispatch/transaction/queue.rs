@@ -114,6 +114,12 @@ impl Queued {
         self.bulks.len()
     }
 
+    /// Where they [stand](Taken::put).
+    #[must_use]
+    pub fn bulks(&self) -> Range<usize> {
+        self.bulks.clone()
+    }
+
     /// It removes all keys, those of the transaction's partition included.
     #[must_use]
     pub fn flushes(&self) -> bool {

@@ -13,15 +13,17 @@
 //! a change that comes after the question stops the unit of its own slot alone.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use korum_protocol::command::{CommandId, Flags};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::placement::slot::slot_of;
+use korum_protocol::resp::ReplyWriter;
 use korum_protocol::resp::request::RequestParser;
-use korum_protocol::resp::{Args, ReplyWriter};
-use korum_protocol::rope::Rope;
+use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
+use smallvec::SmallVec;
 
 use super::super::assemble::{UNKNOWN, integer, is_down};
 use super::super::batch::Batch;
@@ -35,14 +37,16 @@ use super::{CROSS_SLOT, take};
 use crate::command::LENGTHY_BYTES;
 use crate::command::names::select;
 use crate::command::string::REPLY_TOO_LARGE;
-use crate::command::unit::{UnitWriter, Watched};
+use crate::command::unit::{Watched, put_front};
 use crate::env::random::random;
 use crate::executor::aside_if;
 use crate::node::Node;
-use crate::store::{Databases, Source};
+use crate::store::Databases;
 
 /// Units of one batch.
 const UNITS_AT_ONCE: usize = 1024;
+/// Room for what stands before a few commands of a unit, bytes.
+const FRONT_BYTES: usize = 80;
 
 /// The answer to the commands of a slot that were not executed, while those of other slots were.
 const CHANGED: &[u8] =
@@ -60,18 +64,22 @@ pub(super) struct Plan {
     pub places: Vec<Place>,
 }
 
-/// The commands of one slot.
+/// The commands of one slot, as places in the transaction: most units have one or two, which takes no allocation.
 #[derive(Default)]
 pub(super) struct Unit {
-    slot: u16,
-    writer: UnitWriter,
+    pub slot: u16,
+    /// How many arguments each command has.
+    counts: SmallVec<[usize; 2]>,
+    /// Where those [stand](Taken::put), one after the other.
+    bulks: SmallVec<[Range<usize>; 3]>,
     watched: Vec<Watched>,
-    commands: usize,
     writes: bool,
     /// Which of the transaction's `SELECT`s its last command comes behind; 0: none.
     selected: usize,
     /// Which of its replies, in order, are to a `SELECT` that it was told of.
     silent: Vec<usize>,
+    /// The last split command of which it has a part, by its place, and which part that is.
+    part: Option<(usize, usize)>,
 }
 
 /// The last `SELECT` that means a database, and which of them it is, from 1 on: the others change nothing.
@@ -84,16 +92,22 @@ pub(super) enum Place {
     Apart,
     /// The next reply of this unit.
     Unit(usize),
-    /// The next ones of all these, each about the keys with these numbers.
-    Split(Vec<(usize, Vec<usize>)>),
+    /// The next ones of several units.
+    Split {
+        /// Those, each once.
+        units: Vec<usize>,
+        /// For each key, which of them has it.
+        parts: Vec<usize>,
+    },
 }
 
 impl Plan {
     pub(super) fn of(taken: &Taken, databases: &Databases) -> Result<Self, Crossing> {
-        let mut plan = Self { units: Vec::new(), places: Vec::new() };
-        let mut places = HashMap::new();
+        let count = taken.commands().len();
+        let mut plan = Self { units: Vec::new(), places: Vec::with_capacity(count) };
+        let mut by_slot = HashMap::with_capacity(count.min(UNITS_AT_ONCE));
         for (watched, slot) in taken.watched() {
-            let at = plan.unit(*slot, &mut places);
+            let at = plan.unit(*slot, &mut by_slot);
             plan.units[at].watched.push(watched.clone());
         }
         // Removing everything in the middle of other units of the same partition has no place of its own.
@@ -111,46 +125,65 @@ impl Plan {
                 plan.places.push(Place::Apart);
                 continue;
             };
-            let writes = !command.spec.flags.contains(Flags::READONLY);
-            let width = if command.spec.id == CommandId::MSet { 2 } else { 1 };
             // One that lacks an argument says so itself.
-            if !command.is_split || !(command.arguments - 1).is_multiple_of(width) {
-                let at = plan.unit(slot, &mut places);
-                plan.units[at].select(taken, chosen);
-                plan.units[at].push(writes, |writer| taken.put(command, writer));
-                plan.places.push(Place::Unit(at));
-                continue;
-            }
-            let (request, mut parser) = (Source::joined(taken.request(command)), RequestParser::unlimited());
-            let args =
-                parser.whole(request.buffer()).expect("a request that was parsed before it was queued");
-            let mut parts: Vec<(usize, Vec<usize>)> = Vec::new();
-            let mut known = HashMap::new();
-            for (number, key) in (1..args.len()).step_by(width).enumerate() {
-                let at = plan.unit(slot_of(&args[key]), &mut places);
-                let part = *known.entry(at).or_insert(parts.len());
-                if part == parts.len() {
-                    parts.push((at, Vec::new()));
-                }
-                parts[part].1.push(number);
-            }
-            for (at, numbers) in &parts {
-                let words = words_of(&args, width, numbers);
-                plan.units[*at].select(taken, chosen);
-                plan.units[*at].push(writes, |writer| writer.push_words(&words, &request));
-            }
-            plan.places.push(Place::Split(parts));
+            let place = if command.is_split && (command.arguments - 1).is_multiple_of(width_of(command)) {
+                plan.split(taken, command, chosen, &mut by_slot)
+            } else {
+                let at = plan.unit(slot, &mut by_slot);
+                plan.units[at].begin(command, chosen);
+                plan.units[at].push(command.arguments, command.bulks());
+                Place::Unit(at)
+            };
+            plan.places.push(place);
         }
         Ok(plan)
     }
 
+    /// Gives each unit its keys of the next command, with the values that belong to them.
+    fn split(
+        &mut self,
+        taken: &Taken,
+        command: &Queued,
+        chosen: Chosen<'_>,
+        by_slot: &mut HashMap<u16, usize>,
+    ) -> Place {
+        let (request, mut parser) = (taken.request(command).into_bytes(), RequestParser::unlimited());
+        let args = parser.whole(&request).expect("a request that was parsed before it was queued");
+        let Range { start, end } = command.bulks();
+        let behind = |argument: usize| end + args.ranges()[argument].end + b"\r\n".len() - request.len();
+        let (place, width) = (self.places.len(), width_of(command));
+        let (mut units, mut parts) = (Vec::new(), Vec::with_capacity(args.len() / width));
+        for key in (1..args.len()).step_by(width) {
+            let at = self.unit(slot_of(&args[key]), by_slot);
+            let unit = &mut self.units[at];
+            let part = match unit.part {
+                Some((of, part)) if of == place => part,
+                _ => {
+                    unit.begin(command, chosen);
+                    unit.push(1, start..behind(0));
+                    units.push(at);
+                    units.len() - 1
+                }
+            };
+            unit.part = Some((place, part));
+            unit.push(width, behind(key - 1)..behind(key + width - 1));
+            parts.push(part);
+        }
+        Place::Split { units, parts }
+    }
+
     /// The unit of a slot, a new one if there is none.
-    fn unit(&mut self, slot: u16, places: &mut HashMap<u16, usize>) -> usize {
-        *places.entry(slot).or_insert_with(|| {
+    fn unit(&mut self, slot: u16, by_slot: &mut HashMap<u16, usize>) -> usize {
+        *by_slot.entry(slot).or_insert_with(|| {
             self.units.push(Unit { slot, ..Unit::default() });
             self.units.len() - 1
         })
     }
+}
+
+/// Arguments that each key of a split command has, itself included.
+fn width_of(command: &Queued) -> usize {
+    if command.spec.id == CommandId::MSet { 2 } else { 1 }
 }
 
 /// Does a `SELECT` mean a database?
@@ -162,36 +195,46 @@ fn means_one(request: &[u8], databases: &Databases) -> bool {
         .is_some_and(|number| select(databases, number, false).is_ok())
 }
 
-/// A command with some of its keys, each with the values that belong to it.
-fn words_of<'a>(args: &Args<'a>, width: usize, numbers: &[usize]) -> Vec<&'a [u8]> {
-    let starts = numbers.iter().map(|number| 1 + number * width);
-    let rest = starts.flat_map(|start| start..start + width);
-    std::iter::once(0).chain(rest).filter_map(|at| args.get(at)).collect()
-}
-
 impl Unit {
-    fn push(&mut self, writes: bool, put: impl FnOnce(&mut UnitWriter)) {
-        put(&mut self.writer);
-        self.commands += 1;
-        self.writes |= writes;
+    /// Adds a command that has no arguments yet, behind the `SELECT` of its database if that is another one.
+    fn begin(&mut self, command: &Queued, chosen: Chosen<'_>) {
+        if let Some((number, select)) = chosen.filter(|(number, _)| *number != self.selected) {
+            self.silent.push(self.counts.len());
+            self.counts.push(0);
+            self.push(select.arguments, select.bulks());
+            self.selected = number;
+        }
+        self.counts.push(0);
+        self.writes |= !command.spec.flags.contains(Flags::READONLY);
     }
 
-    /// Tells it of the database of its next command.
-    fn select(&mut self, taken: &Taken, chosen: Chosen<'_>) {
-        if let Some((number, select)) = chosen.filter(|(number, _)| *number != self.selected) {
-            self.silent.push(self.commands);
-            self.push(false, |writer| taken.put(select, writer));
-            self.selected = number;
+    /// Gives the last command so many more arguments.
+    fn push(&mut self, count: usize, bulks: Range<usize>) {
+        *self.counts.last_mut().expect("a command was begun") += count;
+        match self.bulks.last_mut() {
+            Some(last) if last.end == bulks.start => last.end = bulks.end,
+            _ => self.bulks.push(bulks),
         }
     }
 
-    pub(super) fn request(self) -> (u16, Rope) {
-        (self.slot, self.writer.finish(self.slot, &self.watched, !self.writes))
+    /// Appends its request.
+    pub(super) fn put(&self, taken: &Taken, out: &mut Rope) {
+        put_front(self.slot, self.watched.iter(), self.counts.iter().copied(), !self.writes, out);
+        self.bulks.iter().for_each(|bulks| taken.put(bulks.clone(), out));
+    }
+
+    fn request(&self, taken: &Taken) -> (u16, Rope) {
+        let bytes: usize = self.bulks.iter().map(Range::len).filter(|&bytes| bytes < HELD_BYTES_MIN).sum();
+        let mut request = Rope::from(BytesMut::with_capacity(FRONT_BYTES + bytes));
+        self.put(taken, &mut request);
+        (self.slot, request)
     }
 
     /// Asks only whether the watched keys have changed.
     fn question(&self) -> (u16, Rope) {
-        (self.slot, UnitWriter::default().finish(self.slot, &self.watched, true))
+        let mut request = Rope::new();
+        put_front(self.slot, self.watched.iter(), std::iter::empty(), true, &mut request);
+        (self.slot, request)
     }
 }
 
@@ -250,7 +293,7 @@ pub(super) async fn run(node: &Arc<Node>, caller: Caller, asker: &mut Asker<'_>,
         return ReplyWriter::holding(out, caller.version).error(CROSS_SLOT);
     };
     let silent: Vec<Vec<usize>> = units.iter_mut().map(|unit| std::mem::take(&mut unit.silent)).collect();
-    let replies = match run_units(node, units, taken.is_long(), caller, asker).await {
+    let replies = match run_units(node, units, &taken, caller, asker).await {
         Ok(replies) => replies,
         Err(reply) => return out.push(reply),
     };
@@ -272,7 +315,9 @@ pub(super) async fn reply(
     ReplyWriter::holding(&mut whole, caller.version).array(places.len());
     let elements = aside_if(taken.is_long() || bytes >= LENGTHY_BYTES, move || {
         let answers = replies.into_iter().map(|(reply, silent)| Answer::of(reply, &silent));
-        assembled(&taken, &places, answers.collect(), own.replies, caller)
+        let elements = assembled(&taken, &places, answers.collect(), own.replies, caller);
+        Arc::into_inner(taken).into_iter().for_each(Taken::recycle);
+        elements
     });
     whole.absorb(elements.await);
     whole
@@ -294,8 +339,8 @@ fn assembled(
                 continue;
             }
             Place::Unit(at) => answers[*at].next(),
-            Place::Split(parts) => {
-                let replies: Vec<Bytes> = parts.iter().map(|(at, _)| answers[*at].next()).collect();
+            Place::Split { units, parts } => {
+                let replies: Vec<Bytes> = units.iter().map(|&at| answers[at].next()).collect();
                 joined(command.spec.id, parts, &replies, caller)
             }
         };
@@ -312,7 +357,7 @@ fn assembled(
 async fn run_units(
     node: &Arc<Node>,
     units: Vec<Unit>,
-    is_long: bool,
+    taken: &Arc<Taken>,
     caller: Caller,
     asker: &mut Asker<'_>,
 ) -> Result<Vec<Bytes>, Bytes> {
@@ -325,27 +370,35 @@ async fn run_units(
             return Err(reply);
         }
     }
-    let first = (guards > 0).then(|| units[..guards].iter().position(|unit| unit.commands > 0).unwrap_or(0));
+    let first =
+        (guards > 0).then(|| units[..guards].iter().position(|unit| !unit.counts.is_empty()).unwrap_or(0));
     let mut replies = vec![Bytes::new(); units.len()];
     let mut others = Vec::new();
     for (at, unit) in units.into_iter().enumerate() {
         if Some(at) == first {
-            let request = aside_if(is_long, || unit.request()).await;
-            let reply = ask_all(node, vec![request], caller, asker).await.pop().unwrap_or_default();
+            let reply = ask_all(node, requests_of(vec![unit], taken).await, caller, asker)
+                .await
+                .pop()
+                .unwrap_or_default();
             if array(&reply).is_none() {
                 return Err(reply);
             }
             replies[at] = reply;
-        } else if unit.commands > 0 {
+        } else if !unit.counts.is_empty() {
             others.push((at, unit));
         }
     }
     let (places, others): (Vec<usize>, Vec<_>) = others.into_iter().unzip();
-    let requests = aside_if(is_long, || others.into_iter().map(Unit::request).collect()).await;
+    let requests = requests_of(others, taken).await;
     for (at, reply) in places.into_iter().zip(ask_all(node, requests, caller, asker).await) {
         replies[at] = reply;
     }
     Ok(replies)
+}
+
+async fn requests_of(units: Vec<Unit>, taken: &Arc<Taken>) -> Vec<(u16, Rope)> {
+    let taken = Arc::clone(taken);
+    aside_if(taken.is_long(), move || units.iter().map(|unit| unit.request(&taken)).collect()).await
 }
 
 /// Runs requests on the partitions of their slots, as many at once as a batch takes, and waits for the replies.
@@ -382,7 +435,7 @@ pub(super) async fn ask_all(
 }
 
 /// The reply to a command that was split, of those to its parts; the gravest error, if there is one.
-fn joined(id: CommandId, parts: &[(usize, Vec<usize>)], replies: &[Bytes], caller: Caller) -> Bytes {
+fn joined(id: CommandId, parts: &[usize], replies: &[Bytes], caller: Caller) -> Bytes {
     let mut errors = replies.iter().filter(|reply| reply.first() == Some(&b'-'));
     let unknown = errors.clone().find(|reply| reply[1..].starts_with(UNKNOWN.as_bytes()));
     if let Some(error) = unknown.or_else(|| errors.next()) {
@@ -395,16 +448,10 @@ fn joined(id: CommandId, parts: &[(usize, Vec<usize>)], replies: &[Bytes], calle
     match id {
         CommandId::MSet => writer.ok(),
         CommandId::MGet => {
-            let mut values: Vec<(usize, Bytes)> = Vec::new();
-            for ((_, numbers), reply) in parts.iter().zip(replies) {
-                let mut rest = array(reply).unwrap_or_default();
-                for &number in numbers {
-                    values.push((number, split_reply(&mut rest)));
-                }
-            }
-            values.sort_unstable_by_key(|(number, _)| *number);
-            writer.array(values.len());
-            values.iter().for_each(|(_, value)| out.put_slice(value));
+            let mut values: Vec<Bytes> =
+                replies.iter().map(|reply| array(reply).unwrap_or_default()).collect();
+            writer.array(parts.len());
+            parts.iter().for_each(|&part| out.put_slice(&split_reply(&mut values[part])));
         }
         _ => writer.integer(replies.iter().filter_map(|reply| integer(reply)).fold(0, i64::saturating_add)),
     }

@@ -2,9 +2,11 @@
 
 use korum_protocol::command::lookup;
 use korum_protocol::id::{Epoch, Position};
+use korum_protocol::resp::Args;
 
 use super::super::queue::Transaction;
 use super::*;
+use crate::store::Source;
 
 const SINCE: Position = Position { era: Epoch(1), sequence: 2 };
 
@@ -37,9 +39,9 @@ fn queued(commands: &[(&str, usize)], watched: &[&str]) -> Taken {
 }
 
 /// The commands of a unit, as lines.
-fn lines(unit: Unit) -> (bool, usize, Vec<String>) {
+fn lines(unit: &Unit, taken: &Taken) -> (bool, usize, Vec<String>) {
     let writes = unit.writes;
-    let request = unit.request().1.into_bytes();
+    let request = unit.request(taken).1.into_bytes();
     let mut parser = RequestParser::unlimited();
     let unit = crate::command::unit::Unit::read(parser.whole(&request).expect("a request")).expect("a unit");
     let line = |args: Args<'_>| args.iter().map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ");
@@ -59,11 +61,11 @@ fn each_slot_gets_its_commands_in_their_order() {
             Place::Unit(0),
             Place::Unit(1),
             Place::Apart,
-            Place::Split(vec![(1, vec![0, 2]), (0, vec![1]), (2, vec![3])]),
+            Place::Split { units: vec![1, 0, 2], parts: vec![0, 1, 0, 2] },
             Place::Unit(0),
         ]
     );
-    let units: Vec<_> = plan.units.into_iter().map(lines).collect();
+    let units: Vec<_> = plan.units.iter().map(|unit| lines(unit, &taken)).collect();
     let line = |text: &str| text.to_owned();
     assert_eq!(
         units,
@@ -76,11 +78,24 @@ fn each_slot_gets_its_commands_in_their_order() {
 }
 
 #[test]
+fn long_values_reach_their_units_whole_wherever_the_pieces_of_the_queue_end() {
+    for length in [0, HELD_BYTES_MIN - 1, HELD_BYTES_MIN, 3 * HELD_BYTES_MIN] {
+        let [x, y] = ["x", "y"].map(|letter| letter.repeat(length));
+        let (set, mset) = (format!("set b {x}"), format!("mset a {x} b {y} {{a}} 1 a {y}"));
+        let taken = queued(&[(&set, 9), (&mset, 2), (&mset, 2), ("del b a", 1)], &[]);
+        let Ok(plan) = Plan::of(&taken, &Databases::default()) else { panic!("it can be taken apart") };
+        let units: Vec<_> = plan.units.iter().map(|unit| lines(unit, &taken).2).collect();
+        let (a, b) = (format!("mset a {x} {{a}} 1 a {y}"), format!("mset b {y}"));
+        assert!(units == [vec![&*set, &b, &b, "del b"], vec![&a, &a, "del a"]], "{length}");
+    }
+}
+
+#[test]
 fn the_unit_of_the_watched_keys_is_the_first_even_without_commands() {
     let taken = queued(&[("get a", 1), ("set b 1", 9)], &["w", "w2{w}"]);
     let Ok(plan) = Plan::of(&taken, &Databases::default()) else { panic!("it can be taken apart") };
     assert_eq!(plan.places, [Place::Unit(1), Place::Unit(2)]);
-    let units: Vec<_> = plan.units.into_iter().map(lines).collect();
+    let units: Vec<_> = plan.units.iter().map(|unit| lines(unit, &taken)).collect();
     assert_eq!(
         units,
         [(false, 2, vec![]), (false, 0, vec!["get a".to_owned()]), (true, 0, vec!["set b 1".to_owned()]),]
@@ -89,14 +104,12 @@ fn the_unit_of_the_watched_keys_is_the_first_even_without_commands() {
 
 #[test]
 fn each_unit_has_the_watched_keys_of_its_slot_and_can_ask_for_them_alone() {
-    let Ok(plan) = Plan::of(&queued(&[("set c 1", 9), ("set b 1", 9)], &["a", "b"]), &Databases::default())
-    else {
-        panic!()
-    };
+    let taken = queued(&[("set c 1", 9), ("set b 1", 9)], &["a", "b"]);
+    let Ok(plan) = Plan::of(&taken, &Databases::default()) else { panic!("it can be taken apart") };
     let (slot, question) = plan.units[1].question();
     assert_eq!(slot, slot_of(b"b"));
     assert!(question.copied().starts_with(b"*5\r\n$5\r\nKORUM\r\n$7\r\nEXEC-RO\r\n"), "{question:?}");
-    let units: Vec<_> = plan.units.into_iter().map(lines).collect();
+    let units: Vec<_> = plan.units.iter().map(|unit| lines(unit, &taken)).collect();
     assert_eq!(
         units,
         [(false, 1, vec![]), (true, 1, vec!["set b 1".to_owned()]), (true, 0, vec!["set c 1".to_owned()]),]
@@ -122,7 +135,7 @@ fn each_unit_is_told_of_the_database_when_it_matters_to_it() {
     assert_eq!(plan.places.iter().filter(|place| **place == Place::Apart).count(), 3);
     let silent: Vec<Vec<usize>> = plan.units.iter().map(|unit| unit.silent.clone()).collect();
     assert_eq!(silent, [vec![1], vec![0, 2]]);
-    let units: Vec<Vec<String>> = plan.units.into_iter().map(|unit| lines(unit).2).collect();
+    let units: Vec<Vec<String>> = plan.units.iter().map(|unit| lines(unit, &taken).2).collect();
     assert_eq!(
         units,
         [
@@ -142,7 +155,7 @@ fn removing_everything_still_crosses() {
 
 #[test]
 fn replies_of_parts_become_the_reply_of_the_command() {
-    let parts = [(1, vec![0, 2]), (0, vec![1])];
+    let parts = [0, 1, 0];
     let reply = |id, replies: [&'static str; 2]| {
         let replies = replies.map(|reply| Bytes::from_static(reply.as_bytes()));
         String::from_utf8(joined(id, &parts, &replies, caller()).to_vec()).unwrap()

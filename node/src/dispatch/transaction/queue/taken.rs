@@ -3,6 +3,8 @@
 //! For: the requests that are made of what was queued, and leaving its room to the next one.
 //! Not here: queueing (`queue`), the form of a unit (`command::unit`).
 
+use std::ops::Range;
+
 use korum_protocol::command::Flags;
 use korum_protocol::rope::Rope;
 
@@ -10,7 +12,7 @@ use super::{
     Crossing, Queue, Queued, SPARE_BYTES_MAX, SPARE_QUEUE, SPARE_WATCHED, SPARE_WATCHED_MAX, only_slot,
 };
 use crate::command::LENGTHY_BYTES;
-use crate::command::unit::{UnitWriter, Watched, put_front, put_word};
+use crate::command::unit::{Watched, put_front, put_word};
 
 /// To find a command its place in a unit takes as long as to copy so many bytes.
 const PLANNED_BYTES: usize = 500;
@@ -100,8 +102,8 @@ impl Taken {
         self.queue.request(command)
     }
 
-    /// Appends one of the commands to a unit.
-    pub fn put(&self, command: &Queued, writer: &mut UnitWriter) {
-        writer.push(command.arguments, |body| self.queue.bulks.put(command.bulks.clone(), body));
+    /// Appends the arguments that stand there, among those of all commands as bulk strings.
+    pub fn put(&self, bulks: Range<usize>, out: &mut Rope) {
+        self.queue.bulks.put(bulks, out);
     }
 }
