@@ -9,7 +9,7 @@ mod serving;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Acquire};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -283,6 +283,16 @@ impl Node {
     #[must_use]
     pub fn forwards(&self) -> &Forwards {
         &self.forwards
+    }
+
+    /// The same for commands of clients with keys: none before this run's first lease, or `request-timeout` after its last,
+    /// unless it is stopping. Its map may be old then, and the users in it may have lost their rights.
+    #[must_use]
+    pub fn forwards_for_keys(&self) -> &Forwards {
+        static NONE: LazyLock<Forwards> = LazyLock::new(Forwards::default);
+        let until = self.cluster.lease().until();
+        let is_in_touch = until > Tick(0) && self.clock.now() < until + self.config().limits.request_timeout;
+        if is_in_touch || self.is_leaving() { &self.forwards } else { &NONE }
     }
 
     /// What it says of itself to peers.

@@ -235,6 +235,7 @@ async fn live(
             Ok(End::Final)
         }
         Stop::Forgotten => {
+            node.stop_executing();
             let dir = node.config().storage.dir.display().to_string();
             tracing::info!(
                 %dir,

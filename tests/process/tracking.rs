@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::network::Way;
 use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::wait;
 
@@ -224,6 +225,24 @@ fn who_may_read_copies_keeps_what_a_primary_has_answered() {
     assert!(!cache.kept.contains_key(&copied[0]));
     assert!(ask(&mut cluster.client(1), &format!("SET {} new", own[0])).is_ok());
     wait_for(&mut cache, &own[0], "new");
+}
+
+#[test]
+fn nothing_is_kept_of_a_node_whose_link_has_fallen_silent() {
+    let _alone = alone();
+    let (cluster, asked, primary) = Cluster::start_with_two_followers(&["--replication", "1"]);
+    let keys = [cluster.key_of("key", primary)];
+    let mut cache = Cache::new(cluster.client(asked), "");
+    keep_all(&mut cache, &keys);
+    cluster.network().set_between(&[asked], &[primary], Way::Stalled);
+    assert!(ask(&mut cluster.client(primary), &format!("SET {} new", keys[0])).is_ok());
+    wait::so("it is outdated", || {
+        cache.call("PING");
+        cache.kept.is_empty()
+    });
+    cluster.network().heal();
+    keep_all(&mut cache, &keys);
+    assert_eq!(cache.get(&keys[0]), "new");
 }
 
 #[test]

@@ -101,7 +101,7 @@ impl Batch {
             let command = |at: &usize| self.tasks[*at].command;
             let portion = portion.filter(|_| tasks.first().map(command) != tasks.last().map(command));
             let since = if tasks.iter().any(|&at| self.tasks[at].is_brief()) { brief::SINCE } else { 0 };
-            let pending = node.forwards().send_on(
+            let pending = node.forwards_for_keys().send_on(
                 Terms { portion, since },
                 target,
                 caller.to_bytes(),

@@ -38,8 +38,10 @@ use crate::store::database::split;
 
 /// How often a node with such clients looks whether it still has its lease.
 const LOOK: Duration = Duration::from_millis(100);
-/// Looks after which other nodes are asked again, if not all have answered.
+/// Looks after which other nodes are asked again whether they tell.
 const ASK_AGAIN: u64 = 10;
+/// A node that has not answered so often may have told of changes that never came; once, it may only have been busy.
+const UNANSWERED_MAX: u32 = 2;
 
 pub(super) fn request(words: &[&[u8]]) -> Rope {
     let mut out = Rope::new();
@@ -264,20 +266,22 @@ pub fn lost(node: &Node, peer: NodeId, connection: u64) {
     }
 }
 
-/// A map is in force in which other nodes serve, or the node has lost its lease.
+/// A map is in force in which other nodes serve, the node has lost its lease, or another one is not heard.
 pub fn doubt(node: &Node) {
     node.clients.tracker.all_changed(&mut node.fanout());
 }
 
 /// Looks for the loss of the lease, until it is dropped: a node without one may be cut off, and others may serve.
-/// And for telling that nobody needs any more.
+/// And for nodes that have fallen silent, and telling that nobody needs any more.
 pub async fn guard(node: Arc<Node>) {
     let (mut was_leased, mut before) = (false, node.view());
     for look in 0_u64.. {
         tokio::time::sleep(LOOK).await;
         let tracker = &node.clients.tracker;
-        if look % ASK_AGAIN == 0 && tracker.has_clients() && !tracker.is_sure(&node.view(), node.id()) {
-            // Something of what was told may have been lost.
+        if look % ASK_AGAIN == 0 && tracker.has_clients() {
+            if tracker.lose_silent(UNANSWERED_MAX) {
+                doubt(&node);
+            }
             ask(&node, Outcome::Begin);
         }
         tracker.withdraw(|| node.forwards().tell_all(&track(&node, b"off")));

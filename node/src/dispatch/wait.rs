@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
@@ -76,7 +77,9 @@ pub(super) async fn run(
 pub(super) fn at_once(node: &Node, args: &Args<'_>, session: &Session, reply: &mut ReplyWriter<'_>) {
     let view = node.view();
     match server::wait(*args) {
-        Ok(_) if session.written.may_be_lost(node, &view) => reply.integer(0),
+        Ok(_) if view.map.epoch < answered_by(node) || session.written.may_be_lost(node, &view) => {
+            reply.integer(0)
+        }
         Ok(_) => reply.integer(known_copies(node, &view, &session.written)),
         Err(text) => reply.error(&text),
     }
@@ -88,10 +91,14 @@ async fn copies(node: &Arc<Node>, caller: Caller, written: &mut Written, until: 
     let soon = node.request_deadline();
     let (open, deadline) = (Vec::from_iter(written.open()), until.map_or(soon, |it| it.min(soon)));
     let are_settled = !open.is_empty() && are_settled(node, caller, &open, deadline).await;
+    let is_present = node.reached(answered_by(node), deadline.since(node.clock().now())).await.is_some();
     // Only now: that answer may be a new primary's.
     let view = node.view();
     if written.forget_lost(node, &view) {
         return None;
+    }
+    if !is_present {
+        return Some(0);
     }
     if are_settled {
         written.settle();
@@ -130,7 +137,13 @@ async fn are_settled(node: &Arc<Node>, caller: Caller, partitions: &[PartitionId
     assemble::integer(reply.copied()).is_some()
 }
 
-/// Copies that have everything, as far as this node knows: nothing of another node's partitions, or of one that is occupied.
+/// The latest map by which a primary has answered: an earlier one shows holders that it has given up, and runs that have failed.
+fn answered_by(node: &Node) -> Epoch {
+    node.forwards().answered_by().max(node.speaking_epoch())
+}
+
+/// Copies that have everything, in the order in which they would take over, up to the first that has not; as far as this
+/// node knows: nothing of another node's partitions, or of one that is occupied.
 fn acknowledged(node: &Node, view: &View, id: PartitionId) -> i64 {
     // A partition takes over before the map that says why is in force.
     if view.row(id).primary != Some(node.id()) {
@@ -138,5 +151,8 @@ fn acknowledged(node: &Node, view: &View, id: PartitionId) -> i64 {
     }
     let Some(partition) = node.store().lock_unless_occupied(id) else { return 0 };
     let copies = partition.as_primary().map_or(&[][..], |primary| &primary.copies[..]);
-    copies.iter().filter(|copy| copy.is_required && copy.is_acknowledged()).count() as i64
+    let has_all = |holder: &&NodeId| {
+        copies.iter().any(|copy| copy.node == **holder && copy.is_required && copy.is_acknowledged())
+    };
+    view.row(id).holders.iter().skip(1).take_while(has_all).count() as i64
 }

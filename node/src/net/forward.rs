@@ -2,7 +2,7 @@
 //!
 //! For: one ordered connection to each peer, on which the batches of all client connections travel.
 //! Not here: what is forwarded and why (`dispatch`).
-//! Next: `channel` keeps what is under way, `serve` is the other end, `answers` what comes back.
+//! Next: `channel` keeps what is under way, `serve` is the other end, `answers` what comes back, `age` what comes too late.
 //!
 //! ```text
 //! request  id u64 | caller 18 | requests, as RESP           (any number, one after the other)
@@ -15,12 +15,15 @@
 //!                                          (of a command that waits; its reply comes when there is one)
 //! cancel   id u64, is blocking u8          (of a command that waits: it shall not; its reply comes, or a null;
 //!                                           of a batch that is given up: it shall not begin any more)
+//! stamp    sent u64 | life u64              (µs: when, since the connection was opened; how long what follows may begin)
+//! epoch    epoch u64                        (among replies: of the map by which those behind it may have been made)
 //! goodbye  (nothing)                        (the last frame of a node that leaves: what it has not answered by
 //!                                           now it has not executed, and it can be sent elsewhere)
 //! ```
 //! A frame that is longer than a piece is cut, and small ones pass it; so the frames of one batch may arrive in any
 //! order, and a batch whose order matters waits for the answers of what must come first. What is told keeps its order.
 
+mod age;
 mod answers;
 mod channel;
 mod glance;
@@ -34,7 +37,7 @@ use std::time::Duration;
 
 use ahash::HashMap;
 use bytes::{Buf, Bytes};
-use korum_protocol::id::{Incarnation, NodeId};
+use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::peer::piece::{PIECE_BYTES, STREAMS_MAX};
 use korum_protocol::rope::Rope;
@@ -43,6 +46,7 @@ use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
+use self::age::Stamps;
 use self::channel::{Channel, Unsent};
 use self::glance::GLANCE_SINCE;
 use super::peer::{Backoff, Cutter, FrameReader, FrameWriter, PeerConnection, Purpose, dial};
@@ -77,6 +81,14 @@ const GLANCE: u8 = 7;
 const PORTION: u8 = 8;
 /// The version of the peer protocol from which on that is known.
 const PORTION_SINCE: u8 = 21;
+/// Frame kind: the sender's clock.
+const STAMP: u8 = 9;
+/// The version of the peer protocol from which on that is known.
+const STAMP_SINCE: u8 = 25;
+/// Frame kind: the map of the node that answers.
+const EPOCH: u8 = 10;
+/// The version of the peer protocol from which on that is known.
+const EPOCH_SINCE: u8 = 25;
 /// Bytes of a frame of requests or replies, unless it carries a single longer one: it is not cut.
 pub const FRAME_BYTES: usize = PIECE_BYTES;
 /// Bytes before the requests of a frame, at most.
@@ -158,6 +170,13 @@ pub struct Forwards {
 }
 
 impl Forwards {
+    /// No answer on one of these connections rests on a later map than this, as far as those tell.
+    #[must_use]
+    pub fn answered_by(&self) -> Epoch {
+        let channels = self.by_peer.read().unwrap_or_else(PoisonError::into_inner);
+        Epoch(channels.values().map(|channel| channel.epoch.load(Ordering::Acquire)).max().unwrap_or(0))
+    }
+
     /// Sends a batch of `count` requests of one kind of caller (`Caller::to_bytes`); never waits.
     #[must_use]
     pub fn send(&self, target: NodeId, caller: [u8; CALLER_BYTES], requests: Rope, count: usize) -> Pending {
@@ -231,8 +250,8 @@ impl Forwards {
         channels.values().filter(|channel| channel.version >= GLANCE_SINCE).map(ask).collect()
     }
 
-    fn open(&self, peer: NodeId, reader: &FrameReader) -> Arc<Channel> {
-        let channel = Arc::new(Channel::new(reader));
+    fn open(&self, peer: NodeId, reader: &FrameReader, clock: &Clock) -> Arc<Channel> {
+        let channel = Arc::new(Channel::new(reader, clock.clone()));
         self.by_peer.write().unwrap_or_else(PoisonError::into_inner).insert(peer, Arc::clone(&channel));
         channel
     }
@@ -257,7 +276,7 @@ pub async fn keep_forward(node: Arc<Node>, peer: NodeId, incarnation: Incarnatio
                 if found.incarnation == incarnation =>
             {
                 opened = Some(node.clock().now());
-                let channel = node.forwards().open(peer, &reader);
+                let channel = node.forwards().open(peer, &reader, node.clock());
                 publish::tell_events(&node, Some(peer));
                 track::greet(&node, peer);
                 node.notify_changed();
@@ -292,10 +311,14 @@ async fn write_requests(
     writer: &mut FrameWriter,
 ) -> Result<(), super::peer::PeerError> {
     let mut large = Cutter::new(STREAMS_MAX);
+    let mut stamps = (channel.version >= STAMP_SINCE).then(|| Stamps::new(channel.opened));
+    stamp(node, &mut stamps, node.clock().now(), writer).await?;
     loop {
         let mut is_idle = true;
-        while let Some(Unsent { kind, head, requests, .. }) = channel.take_unsent(large.pending_bytes()) {
+        while let Some(Unsent { kind, head, requests, sent, .. }) = channel.take_unsent(large.pending_bytes())
+        {
             is_idle = false;
+            stamp(node, &mut stamps, sent, writer).await?;
             write_or_add(kind, &head, requests, writer, &mut large).await?;
         }
         while !large.holds(TOLD)
@@ -304,9 +327,25 @@ async fn write_requests(
             is_idle = false;
             write_or_add(kind, &head, requests, writer, &mut large).await?;
         }
+        if !large.is_empty() {
+            stamp(node, &mut stamps, node.clock().now(), writer).await?;
+        }
         if !write_piece(node, writer, &mut large).await? && is_idle {
             channel.appended.notified().await;
         }
+    }
+}
+
+/// Says, where that is news, that what follows was `sent` then.
+async fn stamp(
+    node: &Node,
+    stamps: &mut Option<Stamps>,
+    sent: Tick,
+    writer: &mut FrameWriter,
+) -> Result<(), super::peer::PeerError> {
+    match stamps.as_mut().and_then(|stamps| stamps.due(sent, node.config().limits.request_timeout)) {
+        Some(stamp) => writer.write_parts(STAMP, &[stamp.as_flattened()]).await,
+        None => Ok(()),
     }
 }
 
@@ -361,6 +400,11 @@ async fn read_replies(node: &Node, channel: &Channel, reader: &mut FrameReader) 
             return Ok(());
         }
         let mut body = frame.body;
+        if frame.kind == EPOCH {
+            let epoch = body.try_get_u64().map_err(|error| error.to_string())?;
+            channel.epoch.store(epoch, Ordering::Release);
+            continue;
+        }
         let id = body.try_get_u64().map_err(|error| error.to_string())?;
         let first = body.try_get_u32().map_err(|error| error.to_string())? as usize;
         let answers = Answers::decode(body).ok_or("malformed replies")?;

@@ -28,12 +28,13 @@
 //! | 22 | the keys of a glance tell their database (the node's `dispatch::glance`) |
 //! | 23 | a node asks whether it may join before it gives its own cluster up (the node's `cluster::meet`) |
 //! | 24 | a node that stops says that its writes are on all holders (the node's `cluster::handed_over`) |
+//! | 25 | a node that forwards stamps its requests (the node's `net::forward::age`), and is told by which map they are answered |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 24;
+pub const VERSION: u8 = 25;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

@@ -402,7 +402,7 @@ impl Blocking<'_> {
             self.request = request;
         }
         let (is_write, token) = (self.spec.flags.contains(Flags::WRITE), self.token);
-        let forwards = self.node.forwards();
+        let forwards = self.node.forwards_for_keys();
         let mut waiting =
             forwards.send_waiting(target, self.caller.to_bytes(), token, self.is_resumed, &self.request);
         let (answers, over) = tokio::select! {

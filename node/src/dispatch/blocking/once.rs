@@ -31,7 +31,7 @@ impl Blocking<'_> {
             Route::Forward(target, _) => {
                 let mut body = Rope::new();
                 body.push(request.clone());
-                let pending = self.node.forwards().send(target, self.caller.to_bytes(), body, 1);
+                let pending = self.node.forwards_for_keys().send(target, self.caller.to_bytes(), body, 1);
                 Asked::There(pending, run_of(&view.map, target))
             }
             _ => Asked::Here(run_now(self.node, view, request, self.caller, None)),

@@ -406,7 +406,8 @@ async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut B
         }
         // Nobody asks whether it was served: it takes nothing.
         let token = Token { node: node.id().0, booth: 0, number: 0 };
-        let mut waiting = node.forwards().send_waiting(target, caller.to_bytes(), token, false, request);
+        let mut waiting =
+            node.forwards_for_keys().send_waiting(target, caller.to_bytes(), token, false, request);
         return match waiting.wait().await.ok()?.next()? {
             Answer::Reply(reply) => Some(reply),
             Answer::NotExecuted | Answer::Unknown => None,

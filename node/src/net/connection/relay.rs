@@ -188,7 +188,7 @@ impl Relay {
     pub(super) fn depart(&mut self, node: &Node, began: Tick) -> Tick {
         for Route { peer, lane, flights } in self.others.iter_mut().filter(|it| !it.lane.riders.is_empty()) {
             let riders = std::mem::take(&mut lane.riders);
-            let glance = node.forwards().glance(*peer, &lane.keys);
+            let glance = node.forwards_for_keys().glance(*peer, &lane.keys);
             flights.push_back(Flight { glance, riders, is_late: false });
             lane.keys.clear();
         }

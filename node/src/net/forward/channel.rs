@@ -16,6 +16,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{Answer, Answers, CANCEL, FRAME_BYTES, ForwardError, GLANCE, Outcome, TOLD};
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::track;
+use crate::env::{Clock, Tick};
 use crate::executor::lock;
 use crate::net::peer::FrameReader;
 
@@ -47,6 +48,10 @@ pub struct Channel {
     pub(super) pieces: Arc<AtomicU64>,
     /// Of the peer protocol, as it is spoken here.
     pub(super) version: u8,
+    /// Of the map by which the peer answers, as far as it tells.
+    pub(super) epoch: AtomicU64,
+    pub(super) opened: Tick,
+    clock: Clock,
 }
 
 /// A frame on its way to the writer.
@@ -57,20 +62,22 @@ pub(super) struct Unsent {
     /// What stands before the requests.
     pub(super) head: Head,
     pub(super) requests: Rope,
+    /// When it was handed to the connection; of what is told that does not matter.
+    pub(super) sent: Tick,
 }
 
 /// The longest is that of a command that waits: three numbers, its caller and a flag.
 type Head = SmallVec<[u8; 3 * size_of::<u64>() + CALLER_BYTES + 1]>;
 
 impl Unsent {
-    fn new(id: u64, kind: u8, behind_id: &[&[u8]], requests: Rope) -> Self {
+    fn new(id: u64, kind: u8, behind_id: &[&[u8]], requests: Rope, sent: Tick) -> Self {
         let mut head = Head::from_slice(&id.to_be_bytes());
         behind_id.iter().for_each(|part| head.extend_from_slice(part));
-        Self { id, kind, head, requests }
+        Self { id, kind, head, requests, sent }
     }
 
     fn told(requests: Rope) -> Self {
-        Self { id: 0, kind: TOLD, head: Head::new(), requests }
+        Self { id: 0, kind: TOLD, head: Head::new(), requests, sent: Tick::default() }
     }
 
     fn len(&self) -> usize {
@@ -141,8 +148,11 @@ impl State {
 }
 
 impl Channel {
-    pub(super) fn new(reader: &FrameReader) -> Self {
+    pub(super) fn new(reader: &FrameReader, clock: Clock) -> Self {
         Self {
+            epoch: AtomicU64::new(0),
+            opened: clock.now(),
+            clock,
             pieces: reader.pieces(),
             version: reader.version(),
             state: Mutex::default(),
@@ -168,12 +178,21 @@ impl Channel {
     /// Appends a frame whose `count` answers are waited for: its number, the parts of `head`, and `requests`. Gives `None`
     /// if the connection takes no more.
     pub(super) fn ask(&self, kind: u8, head: &[&[u8]], requests: Rope, count: usize) -> Option<Asked> {
-        self.enqueue(Unsent::new(self.next_id(), kind, head, requests), count, State::push)
+        self.enqueue(Unsent::new(self.next_id(), kind, head, requests, self.clock.now()), count, State::push)
     }
 
     /// The same for a glance at no key, which stands behind all that was told.
     pub(super) fn ask_for_receipt(&self) -> Option<Asked> {
-        self.enqueue(Unsent::new(self.next_id(), GLANCE, &[], Rope::new()), 1, State::push_told)
+        self.enqueue(
+            Unsent::new(self.next_id(), GLANCE, &[], Rope::new(), self.clock.now()),
+            1,
+            State::push_told,
+        )
+    }
+
+    /// A number that grows with every frame that is asked.
+    pub(super) fn asked(&self) -> u64 {
+        self.ids.load(Ordering::Relaxed)
     }
 
     fn next_id(&self) -> u64 {
@@ -197,7 +216,7 @@ impl Channel {
     /// Tells the peer that nobody waits for a batch, or for a command that `is_blocking`, any more. Earlier releases neither
     /// write nor read which it is.
     pub(super) fn cancel(&self, id: u64, is_blocking: bool) {
-        let frame = Unsent::new(id, CANCEL, &[&[is_blocking.into()]], Rope::new());
+        let frame = Unsent::new(id, CANCEL, &[&[is_blocking.into()]], Rope::new(), self.clock.now());
         let mut state = self.state();
         if !state.is_closed {
             state.push(frame);

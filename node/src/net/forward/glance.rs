@@ -5,6 +5,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use korum_protocol::id::NodeId;
@@ -18,6 +19,9 @@ use crate::node::Node;
 
 /// The version of the peer protocol that has them first.
 pub(super) const GLANCE_SINCE: u8 = 13;
+/// A connection on which nothing is asked for so long is tried, about when TCP's keepalive would. That also keeps the clocks
+/// of its ends compared (`age`).
+const IDLE: Duration = Duration::from_secs(10);
 
 /// One on its way; it may be dropped.
 pub struct Glance(Option<oneshot::Receiver<Outcome>>);
@@ -42,11 +46,16 @@ impl Glance {
     }
 }
 
-/// Returns when a batch has had no answer in time, and then a glance at no key has none either, which waits for no partition
-/// and no copy. A damaged length does that: the rest of its frame never comes, and so no checksum is compared.
+/// Returns when a batch has had no answer in time, or none was asked for long, and then a glance at no key has none either,
+/// which waits for no partition and no copy. A damaged length does that: the rest of its frame never comes, and so no checksum
+/// is compared.
 pub(super) async fn until_mute(node: &Node, channel: &Channel) {
     loop {
-        channel.doubted.notified().await;
+        let before = channel.asked();
+        if tokio::time::timeout(IDLE, channel.doubted.notified()).await.is_err() && channel.asked() != before
+        {
+            continue;
+        }
         let asked = (channel.version >= GLANCE_SINCE).then(|| channel.ask(GLANCE, &[], Rope::new(), 1));
         if let Some((_, sights)) = asked.flatten()
             && tokio::time::timeout(node.config().limits.request_timeout, sights).await.is_err()

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use korum_protocol::command::{CommandSpec, Flags, ResolveError, resolve};
+use korum_protocol::command::{CommandId, CommandSpec, Flags, ResolveError, resolve};
 use korum_protocol::id::NodeId;
 use korum_protocol::peer::piece::PIECE_BYTES;
 use korum_protocol::resp::{Args, Request, RequestParser};
@@ -41,11 +41,18 @@ pub(super) struct Requests {
     portion: usize,
     /// It came in pieces, and is an allocation of its own.
     is_large: bool,
+    /// Its sender has given it up, or is about to: only what nobody would send again is run.
+    is_late: bool,
 }
 
 impl Requests {
-    /// Reads its head.
-    pub(super) fn of(node: &Node, Frame { kind, mut body, .. }: Frame, peer: NodeId) -> Result<Self, String> {
+    /// Reads its head; `is_late` is asked with its number.
+    pub(super) fn of(
+        node: &Node,
+        Frame { kind, mut body, .. }: Frame,
+        peer: NodeId,
+        is_late: impl FnOnce(u64) -> bool,
+    ) -> Result<Self, String> {
         let is_large = body.len() > PIECE_BYTES;
         let id = body.try_get_u64().map_err(|error| error.to_string())?;
         let mut caller = [0; CALLER_BYTES];
@@ -57,7 +64,7 @@ impl Requests {
         if body.is_empty() {
             return Err("a frame without requests".into());
         }
-        Ok(Self { id, caller, body, portion, is_large })
+        Ok(Self { id, caller, body, portion, is_large, is_late: is_late(id) })
     }
 
     /// Would others wait while it is parsed? Then it is for [`Self::parse_and_run`].
@@ -119,7 +126,7 @@ impl Requests {
         let (caller, body) = (self.caller, &self.body[..]);
         while batch.input_end() < body.len() {
             let (start, view) = (batch.input_end(), node.view_guard());
-            let goes_on = !self.takes_no_more(batch) && !batch.is_tired(node);
+            let goes_on = !self.takes_no_more(batch) && !self.is_late && !batch.is_tired(node);
             if goes_on && !node.live.measures(true) && batch.takes_short_rows(caller) {
                 let mut requests = short::Requests::new();
                 short_requests(body, start, usize::MAX, &mut requests);
@@ -153,9 +160,11 @@ impl Requests {
         spec: Result<&'static CommandSpec, ResolveError>,
         args: &Args<'_>,
     ) {
-        // Nobody would send a message again.
-        let is_sent_again = spec.as_ref().is_ok_and(|spec| !spec.flags.contains(Flags::PUBSUB));
-        let hands_back = self.takes_no_more(batch) || is_sent_again && batch.is_tired(node);
+        // Nobody would send a message again, or the word that scripts are to be forgotten.
+        let is_sent_once =
+            |spec: &CommandSpec| spec.flags.contains(Flags::PUBSUB) || spec.id == CommandId::KorumScript;
+        let is_sent_again = spec.as_ref().is_ok_and(|spec| !is_sent_once(spec));
+        let hands_back = self.takes_no_more(batch) || is_sent_again && (self.is_late || batch.is_tired(node));
         batch.open(request, self.caller);
         if hands_back {
             return batch.hand_back();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use korum_protocol::id::NodeId;
+use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::peer::piece::{Begun, PIECE_BYTES, SKIPPED, STREAMS_MAX};
 use korum_protocol::resp::request::{Parsed, RequestParser};
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
@@ -16,11 +16,13 @@ use korum_protocol::rope::Rope;
 use super::super::front::Write;
 use super::super::inflow::scratch_for;
 use super::super::peer::{Cutter, Frame, FrameReader, FrameWriter, PeerConnection, PeerError, Tenure};
+use super::age::Ages;
 use super::answers::{Answer, encode_answers, encode_batch};
 use super::requests::Requests;
 use super::waiting::Parkings;
 use super::{
-    CANCEL, FRAME_BYTES, GLANCE, GOODBYE, REPLIES, REQUESTS, TOLD, WAITING, glance, write_or_add, write_piece,
+    CANCEL, EPOCH, EPOCH_SINCE, FRAME_BYTES, GLANCE, GOODBYE, REPLIES, REQUESTS, STAMP, TOLD, WAITING,
+    glance, write_or_add, write_piece,
 };
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::glance::Glancer;
@@ -61,7 +63,7 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
         let (answered, mut returned) = tokio::sync::mpsc::channel(SPARE_MAX);
         let mut glancer = Glancer::new(reader.version());
         let parkings = Parkings::new(&node, peer_node, tenure.clone(), &replies);
-        let mut effort = Effort::default();
+        let (mut effort, mut ages) = (Effort::default(), Ages::new(node.clock().now()));
         let mut arrivals = Arrivals::at(&node, Inlet::Forward);
         loop {
             effort.rest().await;
@@ -91,7 +93,8 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                     continue;
                 }
                 WAITING => {
-                    parkings.begin(frame.body)?;
+                    let is_late = ages.comes_late(frame.body.len(), node.clock().now());
+                    parkings.begin(frame.body, is_late)?;
                     effort.add(PARKING_EFFORT);
                     continue;
                 }
@@ -99,6 +102,14 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
                     parkings.cancel(frame.body)?;
                     effort.add(PARKING_EFFORT);
                     continue;
+                }
+                STAMP => {
+                    ages.note(&frame.body, node.clock().now())?;
+                    if !ages.stays_late() {
+                        continue;
+                    }
+                    tracing::warn!(peer = ?peer_node, "all that a node forwards comes too late: it is to connect anew");
+                    break;
                 }
                 TOLD => {
                     run_told(&node, peer.node, number, &frame.body)?;
@@ -117,7 +128,8 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
             let is_small = frame.body.len() <= SPARE_BYTES;
             let used = spare.take().or_else(|| returned.try_recv().ok());
             let mut batch = used.unwrap_or_else(|| Box::new(Batch::new(random()).within(tenure.clone())));
-            let requests = Requests::of(&node, frame, peer.node)?;
+            let is_late = ages.comes_late(frame.body.len(), node.clock().now());
+            let requests = Requests::of(&node, frame, peer.node, |id| is_late || parkings.take_given_up(id))?;
             let is_put_off = requests.is_lengthy();
             if !is_put_off {
                 requests.run(&node, &mut batch, None)?;
@@ -218,6 +230,7 @@ async fn write_replies(
 ) -> Result<(), String> {
     let text = |error: PeerError| error.to_string();
     let (mut large, mut passing) = (Cutter::new(STREAMS_MAX), Passing::new(node));
+    let mut told = (writer.version() >= EPOCH_SINCE).then_some(Epoch(0));
     loop {
         if large.is_empty() {
             passing.set(0);
@@ -225,16 +238,32 @@ async fn write_replies(
                 writer.write_parts(GOODBYE, &[]).await.map_err(text)?;
                 return writer.flush().await.map_err(text);
             };
-            write_or_add(REPLIES, &[], body, writer, &mut large).await.map_err(text)?;
+            write_reply(node, &mut told, body, writer, &mut large).await.map_err(text)?;
         }
         while large.pending_bytes() < LARGE_REPLIES_BYTES_MAX
             && let Ok(body) = outgoing.try_recv()
         {
-            write_or_add(REPLIES, &[], body, writer, &mut large).await.map_err(text)?;
+            write_reply(node, &mut told, body, writer, &mut large).await.map_err(text)?;
         }
         passing.set(large.own_bytes());
         write_piece(node, writer, &mut large).await.map_err(text)?;
     }
+}
+
+/// Writes or keeps a frame of replies, behind this node's epoch if that is later than the one that was `told`; an earlier
+/// release is told none.
+async fn write_reply(
+    node: &Node,
+    told: &mut Option<Epoch>,
+    body: Rope,
+    writer: &mut FrameWriter,
+    large: &mut Cutter,
+) -> Result<(), PeerError> {
+    if let Some(told) = told.as_mut().filter(|told| node.speaking_epoch() > **told) {
+        *told = node.speaking_epoch();
+        writer.write_parts(EPOCH, &[&told.0.to_be_bytes()]).await?;
+    }
+    write_or_add(REPLIES, &[], body, writer, large).await
 }
 
 /// Does what one frame tells.

@@ -126,8 +126,13 @@ impl Parkings {
         Patron { id, given_up: Arc::clone(&self.given_up) }
     }
 
-    /// Runs a request, or lets it wait.
-    pub fn begin(&self, mut body: Bytes) -> Result<(), String> {
+    /// Has the sender of the batch with this number given it up while its pieces came? That is said once.
+    pub fn take_given_up(&self, id: u64) -> bool {
+        id <= self.given_up.load(Ordering::SeqCst) && self.was_cancelled(id)
+    }
+
+    /// Runs a request, or lets it wait; one that `is_late` is handed back.
+    pub fn begin(&self, mut body: Bytes, is_late: bool) -> Result<(), String> {
         let text = |error: bytes::TryGetError| error.to_string();
         let id = body.try_get_u64().map_err(text)?;
         let mut caller = [0; CALLER_BYTES];
@@ -138,7 +143,7 @@ impl Parkings {
         let is_resumed = body.try_get_u8().map_err(text)? != 0;
         let token = Token { node: self.peer.0, booth, number };
         let desk = self.desk.clone();
-        if self.was_cancelled(id) {
+        if self.was_cancelled(id) || is_late {
             tokio::spawn(async move { desk.answer(id, &[Answer::NotExecuted]).await });
             return Ok(());
         }

@@ -70,12 +70,20 @@ pub struct Tracker {
     is_wanted: AtomicBool,
     /// Another node has told of a change while there were no clients.
     is_told_in_vain: AtomicBool,
-    /// Other nodes that tell this one, and through which of their connections.
-    confirmed: Mutex<BTreeMap<NodeId, u64>>,
+    /// Other nodes that tell this one.
+    confirmed: Mutex<BTreeMap<NodeId, Confirmed>>,
     /// Connections from other nodes so far.
     connections: AtomicU64,
     /// The present request to be told: what was confirmed for an earlier one means nothing.
     request: AtomicU64,
+}
+
+/// That another node tells this one.
+struct Confirmed {
+    /// Through which of its connections.
+    connection: u64,
+    /// How often it was asked since it said so.
+    unanswered: u32,
 }
 
 impl Tracker {
@@ -83,7 +91,7 @@ impl Tracker {
         lock(&self.state)
     }
 
-    fn confirmed(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
+    fn confirmed(&self) -> MutexGuard<'_, BTreeMap<NodeId, Confirmed>> {
         lock(&self.confirmed)
     }
 
@@ -299,8 +307,8 @@ impl Tracker {
         if request != self.request() {
             return false;
         }
-        if let Some(before) = self.confirmed().insert(peer, connection) {
-            return before != connection;
+        if let Some(before) = self.confirmed().insert(peer, Confirmed { connection, unanswered: 0 }) {
+            return before.connection != connection;
         }
         for tracked in clients.values_mut().filter(|it| it.client.has_flag(Flag::TrackingAll)) {
             (tracked.cache, *is_reminder_due) = (Cache::Passed, true);
@@ -311,11 +319,21 @@ impl Tracker {
     /// A connection from another node has ended. True if this node was told through it.
     pub fn lose(&self, peer: NodeId, connection: u64) -> bool {
         let mut confirmed = self.confirmed();
-        let is_it = confirmed.get(&peer) == Some(&connection);
+        let is_it = confirmed.get(&peer).is_some_and(|it| it.connection == connection);
         if is_it {
             confirmed.remove(&peer);
         }
         is_it
+    }
+
+    /// All nodes are asked once more, and those are not believed any longer that have left `most` requests unanswered: their
+    /// connections may carry nothing, though they have not ended. True if there was one.
+    pub fn lose_silent(&self, most: u32) -> bool {
+        let mut confirmed = self.confirmed();
+        let before = confirmed.len();
+        confirmed.retain(|_, it| it.unanswered < most);
+        confirmed.values_mut().for_each(|it| it.unanswered += 1);
+        confirmed.len() < before
     }
 
     /// Whether all other nodes that are up tell this one.

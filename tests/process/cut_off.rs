@@ -1,0 +1,113 @@
+//! A node that reaches some of the others: what it has sent, or believes, is not taken for the present.
+
+use std::time::{Duration, Instant};
+
+use korum_tests::harness::cluster::{Cluster, PATIENCE};
+use korum_tests::harness::network::Way;
+use korum_tests::harness::resp::{Connection, Reply};
+use korum_tests::harness::{alone, wait};
+
+fn ask(connection: &mut Connection, words: &str) -> Reply {
+    connection.call(words).expect("a reply")
+}
+
+fn begins_with(reply: &Reply, prefix: &str) -> bool {
+    reply.error().is_some_and(|text| text.starts_with(prefix))
+}
+
+#[test]
+fn a_write_that_a_link_has_held_until_it_was_given_up_does_not_undo_a_later_one() {
+    let _alone = alone();
+    let flags = ["--replication", "1", "--request-timeout", "2s"];
+    let (cluster, asked, primary) = Cluster::start_with_two_followers(&flags);
+    let [key, list] = ["key", "list"].map(|name| cluster.key_of(name, primary));
+    let [mut far, mut popper, mut near] = [asked, asked, primary].map(|node| cluster.client(node));
+    assert!(ask(&mut far, &format!("SET {key} first")).is_ok());
+    cluster.network().set_between(&[asked], &[primary], Way::Stalled);
+    std::thread::scope(|scope| {
+        let popped = scope.spawn(|| ask(&mut popper, &format!("BLPOP {list} 0.1")));
+        assert!(begins_with(&ask(&mut far, &format!("SET {key} held")), "UNKNOWN "));
+        assert!(begins_with(&popped.join().expect("a reply"), "UNKNOWN "));
+    });
+    assert!(ask(&mut near, &format!("SET {key} later")).is_ok());
+    assert_eq!(ask(&mut near, &format!("RPUSH {list} item")), Reply::Integer(1));
+    cluster.network().heal();
+    wait::so("the link carries again", || ask(&mut far, &format!("GET {key}")).error().is_none());
+    assert_eq!(ask(&mut near, &format!("GET {key}")).text(), "later");
+    assert_eq!(ask(&mut near, &format!("LLEN {list}")), Reply::Integer(1));
+}
+
+#[test]
+fn a_long_write_that_is_given_up_half_sent_does_not_undo_a_later_one() {
+    let _alone = alone();
+    let flags = ["--replication", "1", "--request-timeout", "3s"];
+    let (cluster, asked, primary) = Cluster::start_with_two_followers(&flags);
+    let [key, behind] = ["key", "behind"].map(|name| cluster.key_of(name, primary));
+    let [mut far, mut near] = [asked, primary].map(|node| cluster.client(node));
+    assert!(ask(&mut far, &format!("SET {key} first")).is_ok());
+    far.patience(PATIENCE).expect("a timeout");
+    let long = vec![b'x'; 16 << 20];
+    let mut write = |key: &str| far.call_bytes(&[b"SET", key.as_bytes(), &long]).expect("a reply");
+    cluster.network().set_between(&[asked], &[primary], Way::Stalled);
+    assert!(begins_with(&write(&key), "UNKNOWN "));
+    assert!(ask(&mut near, &format!("SET {key} later")).is_ok());
+    cluster.network().heal();
+    wait::so("as long a value has followed it", || write(&behind).is_ok());
+    assert_eq!(ask(&mut near, &format!("STRLEN {key}")), Reply::Integer(5));
+}
+
+#[test]
+fn a_removed_user_loses_the_keys_at_a_node_that_does_not_hear_of_it() {
+    let _alone = alone();
+    let (cluster, asked, primary) = Cluster::start_with_two_followers(&["--request-timeout", "1s"]);
+    let (leader, key) = (cluster.leader(), cluster.key_of("key", primary));
+    let mut bob = cluster.client(asked);
+    wait::so("the user is made", || ask(&mut bob, "ACL SETUSER bob on >pw ~* +@all").is_ok());
+    assert!(ask(&mut bob, "AUTH bob pw").is_ok());
+    cluster.network().set_between(&[asked], &[leader], Way::Cut);
+    wait::so("it is removed", || ask(&mut cluster.client(leader), "ACL DELUSER bob").error().is_none());
+    wait::so("no key is read", || begins_with(&ask(&mut bob, &format!("GET {key}")), "CLUSTERDOWN "));
+    for words in [format!("SET {key} 1"), format!("BLPOP {key} 0.1"), format!("GET {key}")] {
+        let reply = ask(&mut bob, &words);
+        assert!(begins_with(&reply, "CLUSTERDOWN "), "{words}: {reply:?}");
+    }
+    cluster.network().heal();
+    cluster.wait_ready(PATIENCE);
+    assert_eq!(ask(&mut cluster.client(asked), &format!("GET {key}")), Reply::Null);
+}
+
+#[test]
+fn wait_counts_no_holder_that_only_an_old_map_shows() {
+    let _alone = alone();
+    let flags = ["--replication", "3", "--request-timeout", "60s"];
+    let (cluster, asked, primary) = Cluster::start_with_two_followers(&flags);
+    let (leader, key) = (cluster.leader(), cluster.key_of("key", primary));
+    cluster.network().set_between(&[asked], &[leader], Way::Cut);
+    wait::so("its copies are given up", || cluster.status(primary).is_ok_and(|status| status["short"] != 0));
+    for consistency in ["strong", "async"] {
+        let mut client = cluster.client(asked);
+        assert!(ask(&mut client, &format!("KORUM CONSISTENCY {consistency}")).is_ok());
+        assert!(ask(&mut client, &format!("SET {key} 1")).is_ok());
+        let reply = ask(&mut client, "WAIT 2 300");
+        assert!(reply.integer().is_some_and(|count| count < 2), "{consistency}: {reply:?}");
+    }
+}
+
+#[test]
+fn wait_counts_no_replica_behind_one_that_would_take_over_without_the_write() {
+    let _alone = alone();
+    wait::assert_quick("a count before the silent replica is given up", |_| {
+        let flags = ["--replication", "3", "--consistency", "async"];
+        let (cluster, primary, replica) = Cluster::start_with_two_followers(&flags);
+        let keys = (0..40).map(|number| cluster.key_of(&format!("key{number}:"), primary) + " v");
+        let (write, mut client) =
+            (format!("MSET {}", Vec::from_iter(keys).join(" ")), cluster.client(primary));
+        let began = Instant::now();
+        cluster.network().set_between(&[primary], &[replica], Way::Stalled);
+        assert!(ask(&mut client, &write).is_ok());
+        let (count, took, limit) =
+            (ask(&mut client, "WAIT 1 100"), began.elapsed(), Duration::from_millis(400));
+        assert!(count == Reply::Integer(0) || took > limit, "{count:?}");
+        (took, limit)
+    });
+}
