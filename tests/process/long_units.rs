@@ -122,3 +122,21 @@ fn a_large_value_is_copied_once_but_for_its_way_through_lua() {
         assert!(resident < f64::from(times) + 0.7, "{names:?}: resident {resident:.1} times");
     }
 }
+
+#[test]
+fn the_replies_before_a_long_transaction_come_though_a_full_node_refuses_it() {
+    let flags = ["--maxmemory", "64mb", "--maxmemory-policy", "noeviction", "--partitions", "64"];
+    let cluster = Cluster::start_with(1, &flags);
+    let (mut client, value) = (cluster.client(0), vec![b'v'; 1_100_000]);
+    let mut fill =
+        |key: String| client.call_bytes(&[b"SET", key.as_bytes(), &value[..100_000]]).expect("SET");
+    let refused = (0..1000).filter(|number| fill(format!("k{number}")).error().is_some()).count();
+    assert!(refused > 100, "it is full");
+    for words in [&[&b"MULTI"[..]][..], &[b"SET", b"k", &value]] {
+        assert_eq!(client.call_bytes(words).expect("a reply").error(), None);
+    }
+    let rest = [command(&[b"PING"]), command(&[b"EXEC"]), command(&[b"ECHO", b"behind"])];
+    let replies = client.pipeline(&rest).expect("a reply to each");
+    assert_eq!([replies[0].text(), replies[2].text()], ["QUEUED", "behind"]);
+    assert!(replies[1].error().is_some_and(|text| text.contains("OOM")), "{:?}", replies[1]);
+}
