@@ -140,15 +140,8 @@ impl Batch {
         answers
     }
 
-    /// The reply of one command, when nothing of it is open any more.
-    pub(super) fn reply_to(&self, command: usize) -> Rope {
-        let mut reply = Rope::new();
-        self.reply_of(command, &self.commands[command], self.tasks_of(command..command + 1), &mut reply);
-        reply
-    }
-
-    /// The same; a short one shares its allocation with others.
-    pub(super) fn kept_reply_to(&mut self, command: usize) -> Rope {
+    /// The reply of one command, when nothing of it is open any more; a short one shares its allocation with others.
+    pub(super) fn reply_to(&mut self, command: usize) -> Rope {
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.clear();
         self.reply_of(command, &self.commands[command], self.tasks_of(command..command + 1), &mut scratch);

@@ -89,8 +89,7 @@ pub(super) fn run(
     caller: Caller,
     write: impl FnOnce(&Source, &mut Rope),
 ) {
-    DESK.with_borrow_mut(|(request, parser)| {
-        request.clear();
+    at_desk(|request, parser| {
         write(&batch.means.source, request);
         if request.len() >= HELD_BYTES_MIN {
             return submit_rope(batch, node, view, partition, take(request), caller);
@@ -116,8 +115,7 @@ pub(super) fn run_into_scratch(
     caller: Caller,
     write: impl FnOnce(&mut Rope),
 ) -> bool {
-    DESK.with_borrow_mut(|(request, parser)| {
-        request.clear();
+    at_desk(|request, parser| {
         write(request);
         let args = parser.whole(request.copied()).expect("a request that was just encoded");
         batch.scratch.clear();
@@ -146,8 +144,7 @@ pub(super) fn submit_written(
     caller: Caller,
     write: impl FnOnce(&mut Rope),
 ) {
-    DESK.with_borrow_mut(|(request, parser)| {
-        request.clear();
+    at_desk(|request, parser| {
         write(request);
         if request.len() >= HELD_BYTES_MIN {
             return submit_rope(batch, node, view, partition, take(request), caller);
@@ -228,6 +225,14 @@ impl Batch {
         self.means.source = joined;
         Some(bytes)
     }
+}
+
+/// Lends this thread's place for a request, empty, and its parser.
+fn at_desk<T>(work: impl FnOnce(&mut Rope, &mut RequestParser) -> T) -> T {
+    DESK.with_borrow_mut(|(request, parser)| {
+        request.clear();
+        work(request, parser)
+    })
 }
 
 /// Which command such a request is.

@@ -50,7 +50,7 @@ impl Slices {
     /// A command that is to be run in slices; `None` if it has to run as a whole.
     #[must_use]
     pub fn of(spec: &'static CommandSpec, args: &Args<'_>, caller: Caller) -> Option<Self> {
-        let width = if spec.id == CommandId::MSet { 2 } else { 1 };
+        let width = spec.key_width();
         let is_cut = are_many(spec, args)
             && caller.port == Port::Client
             && spec.flags.contains(Flags::SPLIT)

@@ -49,7 +49,7 @@ pub(super) fn split(
     args: &Args<'_>,
     caller: Caller,
 ) {
-    let (is_mget, width) = (spec.id == CommandId::MGet, if spec.id == CommandId::MSet { 2 } else { 1 });
+    let (is_mget, width) = (spec.id == CommandId::MGet, spec.key_width());
     if !(args.len() - 1).is_multiple_of(width) {
         batch.reply(caller.version).error("ERR wrong number of arguments for 'mset' command");
         return;

@@ -366,7 +366,11 @@ impl Connection {
                 self.batch.count_error(command, &stats.commands);
             }
         }
-        std::mem::swap(&mut self.output, self.batch.plain_mut());
+        if self.output.is_empty() {
+            std::mem::swap(&mut self.output, self.batch.plain_mut());
+        } else {
+            self.output.append(self.batch.plain_mut());
+        }
         self.batch.forget_replies();
         self.pace();
     }

@@ -213,6 +213,12 @@ pub struct CommandSpec {
 }
 
 impl CommandSpec {
+    /// Arguments from one key to the next, where keys have fixed places: 2 for `MSET`.
+    #[must_use]
+    pub fn key_width(&self) -> usize {
+        self.key_step.unsigned_abs().into()
+    }
+
     /// A command without keys and with the usual category of its group.
     pub(super) const fn new(
         (id, full_name, arity): (CommandId, &'static str, i16),

@@ -125,8 +125,7 @@ impl Batch {
         for composed in std::mem::replace(&mut self.composed, later) {
             let mut replies = Vec::with_capacity(composed.units.len());
             for unit in composed.units.clone() {
-                replies
-                    .push(in_one_piece(late.remove(&unit).unwrap_or_else(|| self.kept_reply_to(unit))).await);
+                replies.push(in_one_piece(late.remove(&unit).unwrap_or_else(|| self.reply_to(unit))).await);
             }
             match &replies[..] {
                 [refusal] if composed.taken.slot().is_ok() && array(refusal).is_none() => {

@@ -126,14 +126,15 @@ impl Plan {
                 continue;
             };
             // One that lacks an argument says so itself.
-            let place = if command.is_split && (command.arguments - 1).is_multiple_of(width_of(command)) {
-                plan.split(taken, command, chosen, &mut by_slot)
-            } else {
-                let at = plan.unit(slot, &mut by_slot);
-                plan.units[at].begin(command, chosen);
-                plan.units[at].push(command.arguments, command.bulks());
-                Place::Unit(at)
-            };
+            let place =
+                if command.is_split && (command.arguments - 1).is_multiple_of(command.spec.key_width()) {
+                    plan.split(taken, command, chosen, &mut by_slot)
+                } else {
+                    let at = plan.unit(slot, &mut by_slot);
+                    plan.units[at].begin(command, chosen);
+                    plan.units[at].push(command.arguments, command.bulks());
+                    Place::Unit(at)
+                };
             plan.places.push(place);
         }
         Ok(plan)
@@ -151,7 +152,7 @@ impl Plan {
         let args = parser.whole(&request).expect("a request that was parsed before it was queued");
         let Range { start, end } = command.bulks();
         let behind = |argument: usize| end + args.ranges()[argument].end + b"\r\n".len() - request.len();
-        let (place, width) = (self.places.len(), width_of(command));
+        let (place, width) = (self.places.len(), command.spec.key_width());
         let (mut units, mut parts) = (Vec::new(), Vec::with_capacity(args.len() / width));
         for key in (1..args.len()).step_by(width) {
             let at = self.unit(slot_of(&args[key]), by_slot);
@@ -179,11 +180,6 @@ impl Plan {
             self.units.len() - 1
         })
     }
-}
-
-/// Arguments that each key of a split command has, itself included.
-fn width_of(command: &Queued) -> usize {
-    if command.spec.id == CommandId::MSet { 2 } else { 1 }
 }
 
 /// Does a `SELECT` mean a database?

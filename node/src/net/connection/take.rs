@@ -243,13 +243,9 @@ impl Connection {
 
     /// The same, as a batch of its own, whose reply goes behind those in the output buffer.
     pub(in crate::net) async fn answer_refusal(&mut self, refusal: Refusal) {
-        // A batch takes that buffer to be empty.
-        let earlier = std::mem::take(&mut self.output);
         self.batch.begin(&self.node);
         self.refuse_unseen(refusal);
         self.answer_batch(&[], self.node.clock().now()).await;
-        let reply = std::mem::replace(&mut self.output, earlier);
-        self.output.absorb(reply);
     }
 
     /// Runs one request of the batch, or leaves it for what comes after. `found`: its command, if that is known.
