@@ -111,3 +111,24 @@ fn wait_counts_no_replica_behind_one_that_would_take_over_without_the_write() {
         (took, limit)
     });
 }
+
+#[test]
+fn the_leader_is_not_safe_to_stop_while_its_followers_do_not_reach_each_other() {
+    let _alone = alone();
+    let (cluster, one, other) = Cluster::start_with_two_followers(&[]);
+    let leader = cluster.leader();
+    let may_stop = |asked: usize, node: usize| {
+        ask(&mut cluster.client(asked), &format!("KORUM SAFE-TO-STOP {}", cluster.id(node))).text()
+    };
+    assert_eq!(ask(&mut cluster.client(one), "KORUM SAFE-TO-STOP foo").error(), Some("ERR Unknown node foo"));
+    for way in [Way::Stalled, Way::Cut] {
+        wait::so("all links carry", || may_stop(leader, leader).starts_with("yes"));
+        cluster.network().set_between(&[one], &[other], way);
+        for asked in [leader, one] {
+            let answer = may_stop(asked, leader);
+            assert!(answer.starts_with("no"), "{answer}");
+        }
+        wait::so("one end of the link may be started again", || may_stop(leader, one).starts_with("yes"));
+        cluster.network().heal();
+    }
+}

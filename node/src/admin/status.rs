@@ -209,7 +209,9 @@ pub fn verdict(view: &View, state: &NodeState, counts: &Counts) -> String {
 }
 
 fn any_may_be_stopped(view: &View, state: &NodeState) -> bool {
-    view.map.nodes.keys().all(|&node| stop::risks(view, &state.electorates, &[node], true).is_empty())
+    let may_be_stopped = |&node: &NodeId| stop::risks(view, &state.electorates, &[node], true).is_empty();
+    stop::staying(view, &[]).into_iter().all(|node| state.reaches(node))
+        && view.map.nodes.keys().all(may_be_stopped)
 }
 
 /// The text for people.
@@ -388,13 +390,14 @@ mod tests {
         assert!(text(&moving, &state()).contains("AT RISK: 64 partitions"), "{}", text(&moving, &state()));
         let settled = caught_up(&moving);
         assert_eq!(count(&settled, NodeId(1)).moving, 0);
-        let voters = |ids: &[u64]| NodeState {
-            electorates: vec![ids.iter().map(|&id| NodeId(id)).collect()],
-            ..state()
-        };
-        assert!(text(&settled, &voters(&[1])).contains("ask KORUM SAFE-TO-STOP"));
+        let only_voter =
+            NodeState { electorates: vec![[NodeId(1)].into()], linked: [NodeId(2)].into(), ..state() };
+        assert!(text(&settled, &only_voter).contains("ask KORUM SAFE-TO-STOP"));
         let three = caught_up(&after(&settled, &join(3)));
-        assert!(text(&three, &voters(&[1, 2, 3])).contains("ok: any one node may be stopped"));
+        let linked =
+            |ids: &[u64]| NodeState { linked: ids.iter().map(|&id| NodeId(id)).collect(), ..state() };
+        assert!(text(&three, &linked(&[2, 3])).contains("ok: any one node may be stopped"));
+        assert!(text(&three, &linked(&[2])).contains("ask KORUM SAFE-TO-STOP"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Whether nodes may be stopped.
 //!
 //! For: `KORUM SAFE-TO-STOP`: yes or no, and why. Pure: a map, who votes, and who is to be stopped.
-//! Not here: stopping (`server`), moving data away first (`KORUM DRAIN`).
+//! Not here: finding out who reaches whom (`cluster::seek`), stopping (`server`), moving data away first (`KORUM DRAIN`).
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -10,6 +10,7 @@ use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 
 use super::status::short_id;
+use crate::cluster::seek::Miss;
 
 /// Why nodes must not be stopped now.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,6 +31,14 @@ pub enum Risk {
     },
     /// No leader answers this node, so its map may be old.
     CannotTell,
+    /// A node that stays is not reached by another one that stays, or by the one that asks them.
+    Unreached(Miss),
+}
+
+/// The nodes that are up and not among `nodes`.
+#[must_use]
+pub fn staying(view: &View, nodes: &[NodeId]) -> Vec<NodeId> {
+    view.map.nodes.keys().copied().filter(|id| view.map.is_up(*id) && !nodes.contains(id)).collect()
 }
 
 /// What speaks against stopping all of `nodes` at the same time; nothing: they may be stopped.
@@ -39,12 +48,13 @@ pub enum Risk {
 #[must_use]
 pub fn risks(view: &View, electorates: &[BTreeSet<NodeId>], nodes: &[NodeId], is_present: bool) -> Vec<Risk> {
     let is_up = |id: &NodeId| view.map.is_up(*id);
-    let stays = |id: &NodeId| is_up(id) && !nodes.contains(id);
+    let staying = staying(view, nodes);
+    let stays = |id: &NodeId| staying.contains(id);
     let mut risks = Vec::new();
     if !is_present {
         risks.push(Risk::CannotTell);
     }
-    if !view.map.nodes.keys().any(stays) {
+    if staying.is_empty() {
         risks.push(Risk::NobodyLeft);
         return risks;
     }
@@ -91,6 +101,17 @@ pub fn text(nodes: &[NodeId], risks: &[Risk]) -> String {
                     "  the node that was asked hears no leader, so it cannot tell; ask another one"
                 )
             }
+            Risk::Unreached(Miss { source, target }) if nodes.contains(source) => writeln!(
+                text,
+                "  the node that was asked does not reach {}, so it cannot tell; ask another one",
+                short_id(*target)
+            ),
+            Risk::Unreached(Miss { source, target }) => writeln!(
+                text,
+                "  {} does not reach {}, so those that stay might not agree on who takes over; mend that link first",
+                short_id(*source),
+                short_id(*target)
+            ),
         };
     }
     text
@@ -162,5 +183,8 @@ mod tests {
         assert!(text(&ids(&[1]), &[]).starts_with("yes: 0000"));
         let no = text(&ids(&[1, 2]), &[Risk::OnlyCopies { partitions: 7 }, Risk::CannotTell]);
         assert!(no.starts_with("no: ") && no.lines().count() == 3, "{no}");
+        let missed = [Risk::Unreached(Miss { source: NodeId(2), target: NodeId(3) })];
+        assert!(text(&ids(&[1]), &missed).contains("mend that link"));
+        assert!(text(&ids(&[2]), &missed).contains("ask another one"));
     }
 }

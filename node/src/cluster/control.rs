@@ -20,6 +20,7 @@ use super::Run;
 use super::ask::exchange;
 use super::coordinator::has_only_copies;
 use super::liveness::Why;
+use super::seek::seek;
 use super::shared::{Shared, peer_address};
 use super::{canvass, meet, reach, reform};
 use crate::executor::lock;
@@ -58,7 +59,7 @@ pub(super) async fn handle(shared: &Arc<Shared>, from: NodeId, is_member: bool, 
         Ok(ControlRequest::ReformFollow { formation }) => {
             reform::follow(shared, from, is_member, formation).await
         }
-        Ok(ControlRequest::ReformSeek { lost }) => reform::seek(shared, lost).await,
+        Ok(ControlRequest::Seek { nodes }) => ControlReply::Sought { found: seek(shared, nodes).await },
         Ok(request) => answer(shared, from, request).await,
         Err(error) => ControlReply::Refused(Refusal::Forbidden(error.to_string())),
     };
@@ -106,7 +107,7 @@ pub(super) async fn answer(shared: &Shared, from: NodeId, request: ControlReques
         ControlRequest::Meet { .. }
         | ControlRequest::MayJoin { .. }
         | ControlRequest::ReformFollow { .. }
-        | ControlRequest::ReformSeek { .. } => not_yours(),
+        | ControlRequest::Seek { .. } => not_yours(),
     }
 }
 

@@ -21,6 +21,7 @@ pub mod membership;
 mod probe;
 mod reach;
 mod reform;
+pub mod seek;
 mod shared;
 mod start;
 #[cfg(test)]
@@ -294,6 +295,15 @@ impl Cluster {
     /// Tells how to see whether this node holds any key. Until then it does not give itself up to join another.
     pub fn tell_holds_keys(&self, holds_keys: impl Fn() -> bool + Send + Sync + 'static) {
         let _ = self.shared.holds_keys.set(Box::new(holds_keys));
+    }
+
+    /// Who of these nodes does not reach whom, where one of the two votes: they are asked to try, which takes a second or so
+    /// if one is silent.
+    pub async fn misses_among(&self, nodes: Vec<NodeId>) -> Vec<seek::Miss> {
+        let shared = Arc::clone(&self.shared);
+        let voters = shared.consensus.voters().voters;
+        let work = self.runtime.spawn(async move { seek::misses(&shared, &nodes, &voters).await });
+        work.await.unwrap_or_default()
     }
 
     /// Tells how to end the scripts, or the functions, that run at this node: whether there were some.

@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub handed_over: Mutex<HandedOver>,
     /// Who reaches this node, and is not reached.
     pub askers: Mutex<Askers>,
+    /// Held while others dial each other for this node: however many clients ask, heartbeats are not delayed.
+    pub seeking: tokio::sync::Mutex<()>,
     /// Whom another node named as the leader, when Raft does not know.
     pub hint: Mutex<Option<Hint>>,
     /// Rounds of questions in which members said that they belong to another cluster.

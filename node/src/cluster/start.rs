@@ -226,6 +226,7 @@ async fn build(
         leading: Mutex::new(Leading::default()),
         evidence: Mutex::default(),
         askers: Mutex::default(),
+        seeking: tokio::sync::Mutex::default(),
         hint: Mutex::default(),
         refused: AtomicU32::new(0),
         standing: watch::channel(Standing::Starting).0,

@@ -3,8 +3,6 @@
 //! For: parsing and answering from a view; changes are returned as an [`Outcome`].
 //! Not here: the texts (`admin`), Redis Cluster's words (`cluster`).
 
-use std::collections::BTreeSet;
-
 use bytes::{BufMut, BytesMut};
 use korum_protocol::id::NodeId;
 use korum_protocol::limits::REPLICATION_MAX;
@@ -18,7 +16,6 @@ use super::outcome::Outcome;
 use super::subcommand::{self, SYNTAX, integer, lower, wrong_arity};
 use crate::admin::load::Load;
 use crate::admin::status::{self, NodeState};
-use crate::admin::stop;
 use crate::admin::{explain, forecast as words};
 use crate::cluster::Reformed;
 
@@ -134,18 +131,12 @@ fn answer(
     }
 }
 
-/// `KORUM SAFE-TO-STOP node …`. `is_present`: the leader has just said that there is no later map.
-pub fn safe_to_stop(
-    args: Args<'_>,
-    view: &View,
-    electorates: &[BTreeSet<NodeId>],
-    is_present: bool,
-    reply: &mut ReplyWriter<'_>,
-) {
-    match args.tail(2).iter().map(|name| find(view, name)).collect::<Result<Vec<_>, _>>() {
-        Ok(nodes) => reply.lines(&stop::text(&nodes, &stop::risks(view, electorates, &nodes, is_present))),
-        Err(text) => reply.error(&text),
-    }
+/// The nodes that `KORUM SAFE-TO-STOP node …` names.
+///
+/// # Errors
+/// The text of the error reply, if one of the names is not that of one node.
+pub fn to_be_stopped(args: Args<'_>, view: &View) -> Result<Vec<NodeId>, String> {
+    args.tail(2).iter().map(|name| find(view, name)).collect()
 }
 
 /// `MAP [epoch]`: the map, unless the asker knows it, with the ports for its kind of connection.
@@ -385,13 +376,6 @@ mod tests {
         assert!(ask("plan remove 127.0.0.1:7002", Resp2).contains("receives"));
         assert_eq!(ask("plan add count 65", Resp2), "-ERR count must be a number from 1 to 64\r\n");
         assert!(ask("plan remove", Resp2).starts_with("-ERR name the nodes"));
-        let may_stop = |name: &str| {
-            answer_line(&format!("korum safe-to-stop {name}"), Resp2, |args, reply| {
-                safe_to_stop(args, &view, &[], false, reply);
-            })
-        };
-        assert!(may_stop("127.0.0.1:7002").contains("cannot tell"));
-        assert_eq!(may_stop("foo"), "-ERR Unknown node foo\r\n");
         assert_eq!(ask("peer", Resp2), "$15\r\n127.0.0.1:27001\r\n");
         assert!(ask("help", Resp2).starts_with("*52\r\n+KORUM <subcommand>"));
         assert_eq!(ask("foo", Resp2), "-ERR unknown subcommand 'foo'. Try KORUM HELP.\r\n");

@@ -23,7 +23,7 @@ use super::{
     databases, functions, keys, notable, publish, scripts, settings, sizes, slot_keys, stop, transaction,
     users, wait,
 };
-use crate::admin::{info, snapshot};
+use crate::admin::{self, info, snapshot};
 use crate::cluster::{MeetError, ReformError};
 use crate::command::outcome::Outcome;
 use crate::command::server;
@@ -287,11 +287,20 @@ pub(super) async fn catch_up(node: &Node) -> Result<(), String> {
     adopted.ok_or_else(|| "TRYAGAIN no leader tells this node what holds now; ask again".to_owned())
 }
 
-/// `KORUM SAFE-TO-STOP node …`: by a map that knows of the node that was stopped just before.
+/// `KORUM SAFE-TO-STOP node …`: by a map that knows of the node that was stopped just before, and by who reaches whom.
 async fn safe_to_stop(node: &Node, args: &Args<'_>, reply: &mut ReplyWriter<'_>) {
     let is_present = node.is_leased() && catch_up(node).await.is_ok();
-    let view = node.view();
-    korum::safe_to_stop(*args, &view, &node.cluster().consensus().electorates(), is_present, reply);
+    let (view, cluster) = (node.view(), node.cluster());
+    let nodes = match korum::to_be_stopped(*args, &view) {
+        Ok(nodes) => nodes,
+        Err(text) => return reply.error(&text),
+    };
+    let mut risks = admin::stop::risks(&view, &cluster.consensus().electorates(), &nodes, is_present);
+    if risks.is_empty() {
+        let misses = cluster.misses_among(admin::stop::staying(&view, &nodes)).await;
+        risks.extend(misses.into_iter().map(admin::stop::Risk::Unreached));
+    }
+    reply.lines(&admin::stop::text(&nodes, &risks));
 }
 
 /// `INFO [section …]`

@@ -226,10 +226,10 @@ pub enum ControlRequest {
     },
     /// To any member, from one whose operator re-forms a lost quorum: how far have you come?
     ReformAsk,
-    /// To those who answered that: I reach none of these. Do you?
-    ReformSeek {
-        /// Who is to be left behind.
-        lost: BTreeSet<NodeId>,
+    /// To any member: do you reach one of these?
+    Seek {
+        /// Who is to be dialed.
+        nodes: BTreeSet<NodeId>,
     },
     /// To a member that survives the loss of the quorum: from now on the cluster is this one.
     ReformFollow {
@@ -308,8 +308,8 @@ pub enum ControlReply {
     CannotMeet(CannotMeet),
     /// To [`ControlRequest::ReformAsk`].
     ReformStanding(Survivor),
-    /// To [`ControlRequest::ReformSeek`].
-    ReformSought {
+    /// To [`ControlRequest::Seek`].
+    Sought {
         /// One that is there.
         found: Option<NodeId>,
     },
