@@ -15,6 +15,7 @@ use std::path::Path;
 use korum_protocol::map::{ClusterMap, Liveness, LossPolicy, MapChange, Membership, Refusal};
 use korum_protocol::peer::message::{
     CannotMeet, ControlReply, ControlRequest, HeartbeatReply, Hello, ProvenWelcome, Purpose, Rejection,
+    Whereabouts,
 };
 use serde_reflection::{ContainerFormat, Samples, Tracer, TracerConfig};
 
@@ -26,7 +27,15 @@ fn what_nodes_of_earlier_releases_read_is_as_it_was() {
     }
     trace!(
         Purpose,
-        Rejection, Liveness, Membership, LossPolicy, Refusal, HeartbeatReply, CannotMeet, MapChange
+        Rejection,
+        Liveness,
+        Membership,
+        LossPolicy,
+        Refusal,
+        HeartbeatReply,
+        CannotMeet,
+        MapChange,
+        Whereabouts
     );
     trace!(Hello, ProvenWelcome, ControlRequest, ControlReply, ClusterMap);
     let mut found = String::new();

@@ -132,3 +132,56 @@ fn the_leader_is_not_safe_to_stop_while_its_followers_do_not_reach_each_other() 
         cluster.network().heal();
     }
 }
+
+#[test]
+fn what_only_one_node_has_waits_for_it_while_others_than_the_leader_reach_it() {
+    let _alone = alone();
+    for way in [Way::Cut, Way::Stalled] {
+        let (cluster, holder, other) = Cluster::start_with_two_followers(&["--replication", "1"]);
+        let (leader, key) = (cluster.leader(), cluster.key_of("key", holder));
+        assert!(ask(&mut cluster.client(other), &format!("SET {key} kept")).is_ok());
+        cluster.network().set_between(&[holder], &[leader], way);
+        wait_until_one_is_down(&cluster, leader);
+        cluster.network().heal();
+        cluster.wait_ready(PATIENCE);
+        assert_eq!(ask(&mut cluster.client(other), &format!("GET {key}")).text(), "kept");
+    }
+}
+
+#[test]
+fn what_only_one_node_has_waits_for_it_when_only_others_than_the_leader_heard_it_stop() {
+    let _alone = alone();
+    let (mut cluster, holder, other) = Cluster::start_with_two_followers(&["--replication", "1"]);
+    let (leader, key) = (cluster.leader(), cluster.key_of("key", holder));
+    assert!(ask(&mut cluster.client(other), &format!("SET {key} kept")).is_ok());
+    cluster.network().set_between(&[holder], &[leader], Way::Cut);
+    assert!(cluster.terminate(holder));
+    wait_until_one_is_down(&cluster, leader);
+    cluster.network().heal();
+    cluster.launch_again(holder, false);
+    cluster.wait_ready(PATIENCE);
+    assert_eq!(ask(&mut cluster.client(other), &format!("GET {key}")).text(), "kept");
+}
+
+fn wait_until_one_is_down(cluster: &Cluster, asked: usize) {
+    wait::until("a node is marked down", PATIENCE, || {
+        let status = ask(&mut cluster.client(asked), "KORUM STATUS JSON").text();
+        if status.contains(r#""liveness":"down""#) { Ok(()) } else { Err(status) }
+    });
+}
+
+#[test]
+fn a_write_is_not_left_to_a_connection_that_has_fallen_silent() {
+    let _alone = alone();
+    let flags = ["--replication", "1", "--request-timeout", "2s"];
+    let (cluster, asked, primary) = Cluster::start_with_two_followers(&flags);
+    let (mut far, key) = (cluster.client(asked), cluster.key_of("key", primary));
+    assert!(ask(&mut far, &format!("SET {key} 0")).is_ok());
+    cluster.network().set_between(&[asked], &[primary], Way::Stalled);
+    assert!(begins_with(&ask(&mut far, &format!("INCR {key}")), "UNKNOWN "));
+    wait::so("the silence is noticed", || cluster.log(asked).contains("nothing more is forwarded"));
+    let reply = ask(&mut far, &format!("INCR {key}"));
+    assert!(begins_with(&reply, "CLUSTERDOWN "), "{reply:?}");
+    cluster.network().heal();
+    wait::so("the link carries again", || ask(&mut far, &format!("GET {key}")).error().is_none());
+}

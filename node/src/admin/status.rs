@@ -78,7 +78,7 @@ pub struct Counts {
     pub waiting: usize,
     /// Which nobody serves.
     pub lost: usize,
-    /// Those of them whose only copy is with a node that was stopped.
+    /// Those of them whose only copy is with a node that was stopped, or that the leader does not reach.
     pub resting: usize,
     /// With fewer copies than wanted (or than there are nodes that may hold one).
     pub short: usize,
@@ -190,7 +190,8 @@ pub fn verdict(view: &View, state: &NodeState, counts: &Counts) -> String {
         }
         (_, lost @ 1.., ..) if lost == counts.resting => {
             format!(
-                "DEGRADED: {lost} partitions wait for nodes that were stopped; start these again, or KORUM FORGET them"
+                "DEGRADED: {lost} partitions wait for nodes that were stopped, or that the leader does not reach; bring \
+                 these back, or KORUM FORGET them, which loses those"
             )
         }
         (_, 1.., ..) => format!("DEGRADED: {} partitions are lost", counts.lost),

@@ -22,7 +22,7 @@ use super::coordinator::has_only_copies;
 use super::liveness::Why;
 use super::seek::seek;
 use super::shared::{Shared, peer_address};
-use super::{canvass, meet, reach, reform};
+use super::{canvass, inquiry, meet, reach, reform};
 use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
@@ -103,6 +103,9 @@ pub(super) async fn answer(shared: &Shared, from: NodeId, request: ControlReques
         ControlRequest::ReformAsk => reform::standing(shared),
         ControlRequest::Canvass { leader, incarnation } => {
             ControlReply::Ballot(canvass::answer(shared, leader, incarnation))
+        }
+        ControlRequest::Inquire { node, incarnation } => {
+            ControlReply::Whereabouts(inquiry::answer(shared, (node, incarnation)).await)
         }
         ControlRequest::Meet { .. }
         | ControlRequest::MayJoin { .. }

@@ -11,13 +11,14 @@ use std::time::Duration;
 use korum_protocol::id::{Incarnation, NodeId};
 use korum_protocol::map::apply::SETTING_VERSION;
 use korum_protocol::map::{MapChange, View};
+use korum_protocol::peer::message::Whereabouts;
 use tokio::time::{sleep, timeout};
 
 use super::lease::Timing;
 use super::liveness::{Decision, Why};
 use super::membership::{Situation, Step, next_step};
-use super::shared::{Shared, peer_address};
-use super::{Standing, control, reach};
+use super::shared::{Leading, Shared, peer_address};
+use super::{Run, Standing, control, reach};
 use crate::env::Tick;
 use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
@@ -110,15 +111,8 @@ fn lead(shared: &Arc<Shared>) {
             {
                 continue;
             }
-            Decision::MarkDown { node, why: Why::Silent, .. }
-                if reach::is_deaf(shared, since, reach::lately(shared))
-                    || (leading.watch.silent_for(node, now) < ONLY_COPY_PATIENCE
-                        || reach::has_asked(shared, node, timing.lease))
-                        && has_only_copies(&view, node) =>
-            {
-                continue;
-            }
             Decision::MarkDown { node, incarnation, why } => {
+                let Some(why) = with_care(shared, leading, &view, (node, incarnation), why) else { continue };
                 // One after the other: who may be marked down depends on what the others leave to whom.
                 if leading.proposing.is_empty() {
                     leading.grants.withhold(node, incarnation);
@@ -130,7 +124,12 @@ fn lead(shared: &Arc<Shared>) {
                 }
             }
             Decision::GiveUp { node, incarnation }
-                if view.holds(node) && leading.proposing.insert((node, incarnation)) =>
+                if view.holds(node)
+                    && leading
+                        .inquiries
+                        .whereabouts(shared, &view, (node, incarnation))
+                        .is_some_and(|known| known != Whereabouts::Reached)
+                    && leading.proposing.insert((node, incarnation)) =>
             {
                 tracing::warn!(?node, "a stopped node did not come back: what only it had is lost");
                 (node, incarnation, MapChange::MarkDown { node, incarnation })
@@ -163,6 +162,34 @@ fn lead(shared: &Arc<Shared>) {
             leading.stepping = true;
             tokio::spawn(take(Arc::clone(shared), step, view));
         }
+    }
+}
+
+/// As what a run that is gone for this leader is marked down, so that nothing is given up in vain; `None` if not yet.
+fn with_care(
+    shared: &Arc<Shared>,
+    leading: &mut Leading,
+    view: &Arc<View>,
+    run: Run,
+    why: Why,
+) -> Option<Why> {
+    let (now, node) = (shared.clock.now(), run.0);
+    let since = leading.grants.leading().map_or(now, |(_, since)| since);
+    if why == Why::Silent && reach::is_deaf(shared, since, reach::lately(shared)) {
+        return None;
+    }
+    if matches!(why, Why::Left | Why::Rests) || !has_only_copies(view, node) {
+        return Some(why);
+    }
+    let known = leading.inquiries.whereabouts(shared, view, run);
+    let is_waited_for = leading.watch.silent_for(node, now) < ONLY_COPY_PATIENCE
+        || reach::has_asked(shared, node, shared.timing.lease);
+    if why == Why::Silent && is_waited_for {
+        return None;
+    }
+    match known? {
+        Whereabouts::Reached | Whereabouts::Rests => Some(Why::Rests),
+        Whereabouts::Unknown => Some(why),
     }
 }
 

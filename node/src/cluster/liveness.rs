@@ -74,7 +74,7 @@ pub enum Why {
     Gone,
     /// It said so itself.
     Left,
-    /// The same, and its copies are there for its next run.
+    /// It serves no more, and its copies may be there for its next run.
     Rests,
 }
 
@@ -245,6 +245,12 @@ impl Watch {
         if let Some(met) = self.met.get_mut(&node) {
             met.rests |= met.incarnation == incarnation;
         }
+    }
+
+    /// Was that [noted](Self::rests)?
+    #[must_use]
+    pub fn has_said_that_it_rests(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.met.get(&node).is_some_and(|met| met.rests && met.incarnation == incarnation)
     }
 
     /// This run serves no more: [`Why::Left`] or [`Why::Rests`].

@@ -2,8 +2,8 @@
 //!
 //! For: [`Cluster`], the one value by which the rest of the node meets Raft, leases, liveness and membership.
 //! Not here: data. This room runs on a thread of its own (and Raft on another), so that data never delays it.
-//! Next: `start` puts it together; `heartbeat`, `probe`, `reach` and `canvass` run on every node, `coordinator` acts on the
-//! leader; `lease`, `liveness`, `membership` and `handed_over` decide, and are pure.
+//! Next: `start` puts it together; `heartbeat`, `probe`, `reach` and `canvass` run on every node, `coordinator` and `inquiry`
+//! act on the leader; `lease`, `liveness`, `membership` and `handed_over` decide, and are pure.
 
 mod ask;
 mod canvass;
@@ -12,6 +12,7 @@ mod coordinator;
 pub mod handed_over;
 mod heartbeat;
 pub mod identity;
+mod inquiry;
 mod intention;
 mod join;
 pub mod lease;

@@ -36,9 +36,14 @@ pub(super) fn patience(shared: &Shared) -> Duration {
     shared.timing.lease.clamp(PATIENCE_MIN, PATIENCE_MAX)
 }
 
+/// Longest time for its own dials meanwhile.
+pub(super) fn dial_time(shared: &Shared) -> Duration {
+    patience(shared) * DIAL_TENTHS / 10
+}
+
 /// One of these nodes that is there, if any is.
 pub(super) async fn seek(shared: &Arc<Shared>, nodes: BTreeSet<NodeId>) -> Option<NodeId> {
-    let (mut dials, limit) = (JoinSet::new(), patience(shared) * DIAL_TENTHS / 10);
+    let (mut dials, limit) = (JoinSet::new(), dial_time(shared));
     for node in nodes.into_iter().filter(|node| *node != shared.me()) {
         let shared = Arc::clone(shared);
         dials.spawn(async move {

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, RwLock, mpsc, watch};
 use super::Run;
 use super::handed_over::HandedOver;
 use super::identity::Identity;
+use super::inquiry::Inquiries;
 use super::lease::{Grants, Lease, Timing};
 use super::liveness::{EvidenceLog, Watch};
 use super::reach::Askers;
@@ -122,6 +123,8 @@ pub(super) struct Leading {
     pub given_up: bool,
     /// Runs whose end (or exclusion) is being proposed.
     pub proposing: BTreeSet<Run>,
+    /// What others know of those that this node does not hear.
+    pub inquiries: Inquiries,
     /// A step of membership is under way.
     pub stepping: bool,
     /// Until then it takes no proposals: it is about to go.

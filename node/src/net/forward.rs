@@ -216,7 +216,8 @@ impl Forwards {
     }
 
     fn channel(&self, target: NodeId) -> Option<Arc<Channel>> {
-        self.by_peer.read().unwrap_or_else(PoisonError::into_inner).get(&target).cloned()
+        let channels = self.by_peer.read().unwrap_or_else(PoisonError::into_inner);
+        channels.get(&target).filter(|channel| !channel.is_mute.load(Ordering::Relaxed)).cloned()
     }
 
     /// Sends requests that nobody answers to all peers that are connected; never waits. What does not find room is lost.
@@ -285,7 +286,7 @@ pub async fn keep_forward(node: Arc<Node>, peer: NodeId, incarnation: Incarnatio
                     _ = write_requests(&node, &channel, &mut writer) => false,
                     _ = &mut replies => true,
                     () = node.until_gone(peer, incarnation) => false,
-                    () = glance::until_mute(&node, &channel) => {
+                    () = glance::until_mute(&node, peer, &channel) => {
                         tracing::warn!(?peer, "a node answers nothing that is forwarded: connecting anew");
                         false
                     }

@@ -274,6 +274,13 @@ pub enum ControlRequest {
         /// Which run of the sender.
         incarnation: Incarnation,
     },
+    /// To any member, from the leader, before it gives up what only this run has: do you know anything of it?
+    Inquire {
+        /// Who.
+        node: NodeId,
+        /// Which run of it.
+        incarnation: Incarnation,
+    },
 }
 
 /// Most addresses in a [`ControlRequest::Meet`]: enough that some of them answer.
@@ -320,6 +327,19 @@ pub enum ControlReply {
         /// There were some.
         some: bool,
     },
+    /// To [`ControlRequest::Inquire`].
+    Whereabouts(Whereabouts),
+}
+
+/// What a node knows of a run of another one. The greater says more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Whereabouts {
+    /// Nothing.
+    Unknown,
+    /// It has said that it stops, and leaves its copies to the next one.
+    Rests,
+    /// Its node has answered just now.
+    Reached,
 }
 
 /// Where a node's copy of Raft's log ends. The greater one knows more: it has whatever was agreed and stands in the

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ahash::HashMap;
@@ -43,6 +43,8 @@ pub struct Channel {
     pub(super) appended: Notify,
     /// A batch has had no answer in time.
     pub(super) doubted: Notify,
+    /// Nor has the glance that asks whether it carries anything: it is given no more, whose outcome would be unknown.
+    pub(super) is_mute: AtomicBool,
     ids: AtomicU64,
     /// How many pieces of long answers, of any batch, have come.
     pub(super) pieces: Arc<AtomicU64>,
@@ -158,6 +160,7 @@ impl Channel {
             state: Mutex::default(),
             appended: Notify::new(),
             doubted: Notify::new(),
+            is_mute: AtomicBool::new(false),
             ids: AtomicU64::new(1),
         }
     }

@@ -4,6 +4,7 @@
 //! Not here: whose keys it carries, and how long it is waited for (`net::connection::relay`).
 
 use std::pin::Pin;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use bytes::{Buf, Bytes};
 use korum_protocol::id::NodeId;
 use korum_protocol::rope::Rope;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::answers::encode_one;
 use super::{Answer, Channel, Forwards, GLANCE, Outcome};
@@ -22,6 +24,8 @@ pub(super) const GLANCE_SINCE: u8 = 13;
 /// A connection on which nothing is asked for so long is tried, about when TCP's keepalive would. That also keeps the clocks
 /// of its ends compared (`age`).
 const IDLE: Duration = Duration::from_secs(10);
+/// When that has had no answer for this part of `request-timeout`, requests wait for the answer, or for the next connection.
+const MUTE_PART: u32 = 5;
 
 /// One on its way; it may be dropped.
 pub struct Glance(Option<oneshot::Receiver<Outcome>>);
@@ -49,19 +53,25 @@ impl Glance {
 /// Returns when a batch has had no answer in time, or none was asked for long, and then a glance at no key has none either,
 /// which waits for no partition and no copy. A damaged length does that: the rest of its frame never comes, and so no checksum
 /// is compared.
-pub(super) async fn until_mute(node: &Node, channel: &Channel) {
+pub(super) async fn until_mute(node: &Node, peer: NodeId, channel: &Channel) {
     loop {
         let before = channel.asked();
-        if tokio::time::timeout(IDLE, channel.doubted.notified()).await.is_err() && channel.asked() != before
-        {
+        if timeout(IDLE, channel.doubted.notified()).await.is_err() && channel.asked() != before {
             continue;
         }
         let asked = (channel.version >= GLANCE_SINCE).then(|| channel.ask(GLANCE, &[], Rope::new(), 1));
-        if let Some((_, sights)) = asked.flatten()
-            && tokio::time::timeout(node.config().limits.request_timeout, sights).await.is_err()
-        {
+        let Some((_, mut sights)) = asked.flatten() else { continue };
+        let patience = node.config().limits.request_timeout;
+        if timeout(patience / MUTE_PART, &mut sights).await.is_ok() {
+            continue;
+        }
+        channel.is_mute.store(true, Relaxed);
+        tracing::warn!(?peer, "a node is silent: nothing more is forwarded to it until it answers");
+        if timeout(patience - patience / MUTE_PART, sights).await.is_err() {
             return;
         }
+        channel.is_mute.store(false, Relaxed);
+        node.notify_changed();
     }
 }
 
