@@ -185,3 +185,38 @@ fn a_write_is_not_left_to_a_connection_that_has_fallen_silent() {
     cluster.network().heal();
     wait::so("the link carries again", || ask(&mut far, &format!("GET {key}")).error().is_none());
 }
+
+#[test]
+fn a_node_whose_stop_nobody_heard_is_waited_for_when_another_one_comes_back_from_its_own() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_networked(3, &["--replication", "1"]);
+    let first = cluster.leader();
+    let (second, stays) = ((first + 1) % 3, (first + 2) % 3);
+    let (key, gone) =
+        (cluster.key_of("key", second), format!(": a node is gone node={}", &cluster.id(second)[..8]));
+    assert!(ask(&mut cluster.client(second), &format!("SET {key} kept")).is_ok());
+    assert!(cluster.terminate(first));
+    wait_until_one_is_down(&cluster, stays);
+    cluster.network().set_between(&[second], &[stays], Way::Cut);
+    assert!(cluster.terminate(second));
+    cluster.launch_again(first, false);
+    wait::until("the second is marked down", PATIENCE, || {
+        let logs = cluster.log(first) + &cluster.log(stays);
+        if logs.contains(&gone) { Ok(()) } else { Err(logs) }
+    });
+    cluster.network().heal();
+    cluster.launch_again(second, false);
+    cluster.wait_ready(PATIENCE);
+    assert_eq!(ask(&mut cluster.client(stays), &format!("GET {key}")).text(), "kept");
+}
+
+#[test]
+fn where_refusals_are_not_trusted_the_lease_of_a_killed_node_is_waited_for() {
+    let _alone = alone();
+    let mut cluster = Cluster::start_with(3, &["--trust-refusals", "no"]);
+    let (leader, killed) = (cluster.leader(), (cluster.leader() + 1) % 3);
+    cluster.kill(killed);
+    wait_until_one_is_down(&cluster, leader);
+    let logs: String = cluster.running().into_iter().map(|node| cluster.log(node)).collect();
+    assert!(logs.contains("why=Silent") && !logs.contains("why=Gone"), "{logs}");
+}

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::peer::message::{ControlReply, ControlRequest, Purpose, Whereabouts};
 use tokio::task::JoinSet;
@@ -60,8 +59,12 @@ impl Inquiries {
 
 async fn inquire(shared: Arc<Shared>, view: Arc<View>, run @ (node, incarnation): Run) {
     let mut questions = JoinSet::new();
-    let is_asked = |other: &NodeId| view.map.is_up(*other) && ![node, shared.me()].contains(other);
-    for (&other, record) in view.map.nodes.iter().filter(|(other, _)| is_asked(other)) {
+    // One that is just back has voted, and is still shown down.
+    let has_answered =
+        |other| shared.rpc.answered(other).is_some_and(|at| shared.clock.now().since(at) < ASK_AGAIN);
+    let is_asked =
+        |other| other != node && other != shared.me() && (view.map.is_up(other) || has_answered(other));
+    for (&other, record) in view.map.nodes.iter().filter(|(other, _)| is_asked(**other)) {
         let shared = Arc::clone(&shared);
         let address = shared.rpc.address_of(other).unwrap_or_else(|| peer_address(&record.addresses));
         questions.spawn(async move {
@@ -83,7 +86,7 @@ async fn inquire(shared: Arc<Shared>, view: Arc<View>, run @ (node, incarnation)
 pub(super) async fn answer(shared: &Shared, (node, incarnation): Run) -> Whereabouts {
     if let Some(Ok(_)) = shared.rpc.probe(node, Purpose::Control, dial_time(shared)).await {
         Whereabouts::Reached
-    } else if lock(&shared.leading).watch.has_said_that_it_rests(node, incarnation) {
+    } else if lock(&shared.leading).watch.takes_for_resting(node, incarnation) {
         Whereabouts::Rests
     } else {
         Whereabouts::Unknown

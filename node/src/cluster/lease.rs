@@ -39,6 +39,8 @@ pub struct Timing {
     pub raft_heartbeat: Duration,
     /// Raft's shortest election timeout.
     pub raft_election: Duration,
+    /// A dial that is refused proves that the process is gone: its lease is not waited for.
+    pub trusts_refusals: bool,
 }
 
 impl Default for Timing {
@@ -53,6 +55,7 @@ impl Default for Timing {
             voter_replace_after: Duration::from_secs(5),
             raft_heartbeat: Duration::from_millis(50),
             raft_election: Duration::from_millis(150),
+            trusts_refusals: true,
         }
     }
 }

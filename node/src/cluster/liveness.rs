@@ -247,10 +247,10 @@ impl Watch {
         }
     }
 
-    /// Was that [noted](Self::rests)?
+    /// Was that [noted](Self::rests)? Or may it have been said while this node was [stopped](Self::was_stopped) itself?
     #[must_use]
-    pub fn has_said_that_it_rests(&self, node: NodeId, incarnation: Incarnation) -> bool {
-        self.met.get(&node).is_some_and(|met| met.rests && met.incarnation == incarnation)
+    pub fn takes_for_resting(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.met.get(&node).map_or(self.was_stopped, |met| met.rests && met.incarnation == incarnation)
     }
 
     /// This run serves no more: [`Why::Left`] or [`Why::Rests`].

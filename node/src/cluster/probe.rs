@@ -96,7 +96,7 @@ async fn probe(shared: Arc<Shared>, node: NodeId, incarnation: Incarnation, wait
     let outcome = match shared.rpc.probe(node, Purpose::Control, DIAL).await {
         Some(Ok(found)) if found > incarnation => Outcome::Gone,
         Some(Ok(_)) => Outcome::Answered,
-        Some(Err(DialError::Refused)) => Outcome::Gone,
+        Some(Err(DialError::Refused)) if shared.timing.trusts_refusals => Outcome::Gone,
         Some(Err(DialError::WrongPeer { .. })) => Outcome::Gone,
         Some(Err(_)) | None => Outcome::Unclear,
     };

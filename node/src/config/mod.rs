@@ -259,6 +259,8 @@ pub struct Timing {
     pub raft_heartbeat: Duration,
     /// Shortest election timeout; the longest is half as long again.
     pub raft_election: Duration,
+    /// A node whose peer port refuses is replaced at once; not for networks that reset and refuse for a living one.
+    pub trust_refusals: bool,
 }
 
 impl Default for Timing {
@@ -272,6 +274,7 @@ impl Default for Timing {
             confirm_window: usual.confirm_window,
             raft_heartbeat: usual.raft_heartbeat,
             raft_election: usual.raft_election,
+            trust_refusals: usual.trusts_refusals,
         }
     }
 }

@@ -230,6 +230,7 @@ settings! {
     timing.confirm_window "confirm-window" One (duration(5, HOUR)) "A leader grants leases while a quorum confirmed it within this time";
     timing.raft_heartbeat "raft-heartbeat" One (duration(5, HOUR)) "Distance of Raft heartbeats";
     timing.raft_election "raft-election" One (duration(20, HOUR)) "Shortest Raft election timeout";
+    timing.trust_refusals "trust-refusals" Switch (yes_no) "Take a node for dead when its peer port refuses connections, without waiting for its lease";
 
     limits.maxmemory "maxmemory" One live (bytes(0, i64::MAX as u64)) "Memory for data; 0 sets no limit";
     limits.maxmemory_policy "maxmemory-policy" One live (policy) "What gives way when maxmemory is reached";

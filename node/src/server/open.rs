@@ -124,6 +124,7 @@ pub(super) fn options(config: &Config, tls: Option<&Arc<Tls>>, met: Vec<String>)
             rereplicate_after: cluster.rereplicate_after,
             raft_heartbeat: timing.raft_heartbeat,
             raft_election: timing.raft_election,
+            trusts_refusals: timing.trust_refusals,
             ..Timing::default()
         },
         connect_timeout: network.connect_timeout,

@@ -336,7 +336,7 @@ pub enum ControlReply {
 pub enum Whereabouts {
     /// Nothing.
     Unknown,
-    /// It has said that it stops, and leaves its copies to the next one.
+    /// It has said that it stops, and leaves its copies to the next one; or may have, while who answers was stopped too.
     Rests,
     /// Its node has answered just now.
     Reached,
