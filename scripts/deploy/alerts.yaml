@@ -9,7 +9,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} partitions have no copy left and answer errors."
-          action: "Start the nodes that held them, or give the data up: KORUM FORGET for nodes that were stopped, else KORUM SET loss-policy empty."
+          action: "Start the nodes that held them, or mend their link to the leader; or give the data up: KORUM FORGET for nodes that were stopped, else KORUM SET loss-policy empty."
 
       - alert: KorumDataLost
         expr: max(increase(korum_partitions_lost_total[10m])) > 0

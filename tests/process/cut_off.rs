@@ -15,6 +15,13 @@ fn begins_with(reply: &Reply, prefix: &str) -> bool {
     reply.error().is_some_and(|text| text.starts_with(prefix))
 }
 
+fn wait_until_one_is_down(cluster: &Cluster, asked: usize) {
+    wait::until("a node is marked down", PATIENCE, || {
+        let status = ask(&mut cluster.client(asked), "KORUM STATUS JSON").text();
+        if status.contains(r#""liveness":"down""#) { Ok(()) } else { Err(status) }
+    });
+}
+
 #[test]
 fn a_write_that_a_link_has_held_until_it_was_given_up_does_not_undo_a_later_one() {
     let _alone = alone();
@@ -115,7 +122,7 @@ fn wait_counts_no_replica_behind_one_that_would_take_over_without_the_write() {
 #[test]
 fn the_leader_is_not_safe_to_stop_while_its_followers_do_not_reach_each_other() {
     let _alone = alone();
-    let (cluster, one, other) = Cluster::start_with_two_followers(&[]);
+    let (cluster, one, other) = Cluster::start_with_two_followers(&["--replica-timeout", "2m"]);
     let leader = cluster.leader();
     let may_stop = |asked: usize, node: usize| {
         ask(&mut cluster.client(asked), &format!("KORUM SAFE-TO-STOP {}", cluster.id(node))).text()
@@ -126,7 +133,7 @@ fn the_leader_is_not_safe_to_stop_while_its_followers_do_not_reach_each_other() 
         cluster.network().set_between(&[one], &[other], way);
         for asked in [leader, one] {
             let answer = may_stop(asked, leader);
-            assert!(answer.starts_with("no"), "{answer}");
+            assert!(answer.starts_with("no") && answer.contains("does not reach"), "{answer}");
         }
         wait::so("one end of the link may be started again", || may_stop(leader, one).starts_with("yes"));
         cluster.network().heal();
@@ -161,13 +168,6 @@ fn what_only_one_node_has_waits_for_it_when_only_others_than_the_leader_heard_it
     cluster.launch_again(holder, false);
     cluster.wait_ready(PATIENCE);
     assert_eq!(ask(&mut cluster.client(other), &format!("GET {key}")).text(), "kept");
-}
-
-fn wait_until_one_is_down(cluster: &Cluster, asked: usize) {
-    wait::until("a node is marked down", PATIENCE, || {
-        let status = ask(&mut cluster.client(asked), "KORUM STATUS JSON").text();
-        if status.contains(r#""liveness":"down""#) { Ok(()) } else { Err(status) }
-    });
 }
 
 #[test]
@@ -214,8 +214,8 @@ fn a_node_whose_stop_nobody_heard_is_waited_for_when_another_one_comes_back_from
 fn where_refusals_are_not_trusted_the_lease_of_a_killed_node_is_waited_for() {
     let _alone = alone();
     let mut cluster = Cluster::start_with(3, &["--trust-refusals", "no"]);
-    let (leader, killed) = (cluster.leader(), (cluster.leader() + 1) % 3);
-    cluster.kill(killed);
+    let leader = cluster.leader();
+    cluster.kill((leader + 1) % 3);
     wait_until_one_is_down(&cluster, leader);
     let logs: String = cluster.running().into_iter().map(|node| cluster.log(node)).collect();
     assert!(logs.contains("why=Silent") && !logs.contains("why=Gone"), "{logs}");

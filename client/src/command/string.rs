@@ -13,7 +13,7 @@ commands! {
     /// [`Bytes`] share memory with the connection's read buffer: what is kept for long is better read as `Vec<u8>`.
     fn get<T>(key) -> Option<T> => ["GET", key];
     /// Gives a key a value; an old one, of whatever type, and its expiry are gone.
-    /// When this returns `Ok`, the value survives the loss of any R-1 nodes.
+    /// When this returns `Ok`, the value survives the loss of any R-1 nodes, while all copies are in place.
     fn set(key, value) -> () => ["SET", key, value];
     /// Gives a key a value under conditions, or with an expiry; false if a condition was not met.
     fn set_with(key, value, options: SetOptions) -> bool => ["SET", key, value, options];

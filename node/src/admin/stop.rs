@@ -108,7 +108,7 @@ pub fn text(nodes: &[NodeId], risks: &[Risk]) -> String {
             ),
             Risk::Unreached(Miss { source, target }) => writeln!(
                 text,
-                "  {} does not reach {}, so those that stay might not agree on who takes over; mend that link first",
+                "  {} does not reach {}, so those that stay might not agree on who takes over; see that it runs, or mend that link",
                 short_id(*source),
                 short_id(*target)
             ),

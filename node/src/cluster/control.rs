@@ -20,9 +20,8 @@ use super::Run;
 use super::ask::exchange;
 use super::coordinator::has_only_copies;
 use super::liveness::Why;
-use super::seek::seek;
 use super::shared::{Shared, peer_address};
-use super::{canvass, inquiry, meet, reach, reform};
+use super::{canvass, meet, reach, reform, seek};
 use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
 use korum_raft::ProposeError;
@@ -59,7 +58,7 @@ pub(super) async fn handle(shared: &Arc<Shared>, from: NodeId, is_member: bool, 
         Ok(ControlRequest::ReformFollow { formation }) => {
             reform::follow(shared, from, is_member, formation).await
         }
-        Ok(ControlRequest::Seek { nodes }) => ControlReply::Sought { found: seek(shared, nodes).await },
+        Ok(ControlRequest::ReformSeek { lost }) => reform::seek(shared, lost).await,
         Ok(request) => answer(shared, from, request).await,
         Err(error) => ControlReply::Refused(Refusal::Forbidden(error.to_string())),
     };
@@ -105,12 +104,12 @@ pub(super) async fn answer(shared: &Shared, from: NodeId, request: ControlReques
             ControlReply::Ballot(canvass::answer(shared, leader, incarnation))
         }
         ControlRequest::Inquire { node, incarnation } => {
-            ControlReply::Whereabouts(inquiry::answer(shared, (node, incarnation)).await)
+            ControlReply::Whereabouts(seek::find(shared, (node, incarnation)).await)
         }
         ControlRequest::Meet { .. }
         | ControlRequest::MayJoin { .. }
         | ControlRequest::ReformFollow { .. }
-        | ControlRequest::Seek { .. } => not_yours(),
+        | ControlRequest::ReformSeek { .. } => not_yours(),
     }
 }
 

@@ -18,7 +18,7 @@ use super::lease::Timing;
 use super::liveness::{Decision, Why};
 use super::membership::{Situation, Step, next_step};
 use super::shared::{Leading, Shared, peer_address};
-use super::{Run, Standing, control, reach};
+use super::{Run, Standing, control, inquiry, reach};
 use crate::env::Tick;
 use crate::executor::lock;
 use crate::net::peer::{PeerEvent, Trouble};
@@ -85,6 +85,7 @@ fn lead(shared: &Arc<Shared>) {
         tracing::info!(term, "this node leads");
         leading.grants.lead(term, now);
         leading.watch.lead(now);
+        leading.inquiries.clear();
         shared.confirm.notify_one();
         shared.beat.notify_one();
         // What this node saw as a follower, it looks at again as leader.
@@ -112,7 +113,9 @@ fn lead(shared: &Arc<Shared>) {
                 continue;
             }
             Decision::MarkDown { node, incarnation, why } => {
-                let Some(why) = with_care(shared, leading, &view, (node, incarnation), why) else { continue };
+                let Some(why) = reconsider(shared, leading, &view, (node, incarnation), why) else {
+                    continue;
+                };
                 // One after the other: who may be marked down depends on what the others leave to whom.
                 if leading.proposing.is_empty() {
                     leading.grants.withhold(node, incarnation);
@@ -125,10 +128,7 @@ fn lead(shared: &Arc<Shared>) {
             }
             Decision::GiveUp { node, incarnation }
                 if view.holds(node)
-                    && leading
-                        .inquiries
-                        .whereabouts(shared, &view, (node, incarnation))
-                        .is_some_and(|known| known != Whereabouts::Reached)
+                    && may_give_up(shared, leading, &view, (node, incarnation))
                     && leading.proposing.insert((node, incarnation)) =>
             {
                 tracing::warn!(?node, "a stopped node did not come back: what only it had is lost");
@@ -165,8 +165,9 @@ fn lead(shared: &Arc<Shared>) {
     }
 }
 
-/// As what a run that is gone for this leader is marked down, so that nothing is given up in vain; `None` if not yet.
-fn with_care(
+/// The reason with which to mark down a run that this leader finds gone; `None` if it has to wait. What only that has is given
+/// up when nobody else knows better.
+fn reconsider(
     shared: &Arc<Shared>,
     leading: &mut Leading,
     view: &Arc<View>,
@@ -181,16 +182,30 @@ fn with_care(
     if matches!(why, Why::Left | Why::Rests) || !has_only_copies(view, node) {
         return Some(why);
     }
-    let known = leading.inquiries.whereabouts(shared, view, run);
+    let known = inquiry::whereabouts(shared, leading, view, run);
     let is_waited_for = leading.watch.silent_for(node, now) < ONLY_COPY_PATIENCE
         || reach::has_asked(shared, node, shared.timing.lease);
     if why == Why::Silent && is_waited_for {
         return None;
     }
     match known? {
+        // It lives, so its lease has to run out.
+        Whereabouts::Reached if why == Why::Gone => {
+            leading.watch.answered(node, run.1);
+            None
+        }
         Whereabouts::Reached | Whereabouts::Rests => Some(Why::Rests),
         Whereabouts::Unknown => Some(why),
     }
+}
+
+/// Not what a run has that another node reaches: that is waited for anew.
+fn may_give_up(shared: &Arc<Shared>, leading: &mut Leading, view: &Arc<View>, run: Run) -> bool {
+    let known = inquiry::whereabouts(shared, leading, view, run);
+    if known == Some(Whereabouts::Reached) {
+        leading.watch.reached(run.0, run.1, shared.clock.now());
+    }
+    known.is_some_and(|known| known != Whereabouts::Reached)
 }
 
 /// Does the node hold what no other living one does?

@@ -131,6 +131,8 @@ struct Seen {
     gone: Option<Tick>,
     left: Option<Why>,
     down_since: Option<Tick>,
+    /// When another node has last reached it while it was down.
+    reached: Tick,
 }
 
 impl Watch {
@@ -231,12 +233,17 @@ impl Watch {
         }
     }
 
-    /// The leader's own dial was answered by this run after all.
+    /// A dial was answered by this run after all.
     pub fn answered(&mut self, node: NodeId, incarnation: Incarnation) {
         let seen = self.entry(node, incarnation);
         if seen.incarnation == incarnation {
             seen.gone = None;
         }
+    }
+
+    /// Another node reaches this run, which is down: what only it has is waited for from now on.
+    pub fn reached(&mut self, node: NodeId, incarnation: Incarnation, now: Tick) {
+        self.entry(node, incarnation).reached = now;
     }
 
     /// This run said that it stops, and leaves its copies to the next one. Also to those who do not lead: they may when it
@@ -302,8 +309,9 @@ impl Watch {
                 match record.liveness {
                     Liveness::Up => {
                         let why = self.is_gone(node, incarnation, grants, timing, now);
-                        let why =
-                            why.and_then(|why| self.may_rest(node, incarnation, why, map.loss_policy, now));
+                        let why = why.and_then(|why| {
+                            self.may_rest(node, incarnation, why, map.loss_policy, timing, now)
+                        });
                         if why.is_none() {
                             others.push((node, incarnation));
                         }
@@ -311,12 +319,12 @@ impl Watch {
                         Some(Decision::MarkDown { node, incarnation, why })
                     }
                     Liveness::Down { excluded } => {
-                        let since = *self.entry(node, incarnation).down_since.get_or_insert(now);
-                        let away = now.since(since);
+                        let seen = self.entry(node, incarnation);
+                        let (away, reached) = (now.since(*seen.down_since.get_or_insert(now)), seen.reached);
                         if away >= timing.rereplicate_after && !excluded {
                             Some(Decision::Exclude { node, incarnation })
                         } else {
-                            (away.min(now.since(self.refused)) >= REST_PATIENCE)
+                            (away.min(now.since(self.refused.max(reached))) >= REST_PATIENCE)
                                 .then_some(Decision::GiveUp { node, incarnation })
                         }
                     }
@@ -403,16 +411,19 @@ impl Watch {
         incarnation: Incarnation,
         why: Why,
         policy: LossPolicy,
+        timing: &Timing,
         now: Tick,
     ) -> Option<Why> {
         let is_back = self.is_succeeded(node, incarnation);
         let says_enough = |met: &&Met| met.rests || is_back || now.since(met.since) >= STOPS;
         let Some(met) = self.met.get(&node).filter(says_enough) else {
             // Others were stopped in good order, and so was probably whoever has not come back since. One that was met
-            // and is only silent hangs.
+            // and is only silent hangs, unless a refusal counts as silence.
             let is_new = !self.met.contains_key(&node);
             let is_presumed = self.was_stopped || (is_new && policy == LossPolicy::Refuse);
-            if is_presumed && (why == Why::Gone || is_new && why == Why::Silent) {
+            let may_have_ended =
+                why == Why::Gone || why == Why::Silent && (is_new || !timing.trusts_refusals);
+            if is_presumed && may_have_ended {
                 return Some(Why::Rests);
             }
             let may_hear = is_new && why != Why::Left && now.since(self.observing_since) < RETURNS;
@@ -435,6 +446,7 @@ impl Watch {
             gone: None,
             left: None,
             down_since: None,
+            reached: Tick::default(),
         };
         let seen = self.seen.entry(node).or_insert(fresh);
         if incarnation > seen.incarnation {

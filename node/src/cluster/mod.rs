@@ -298,13 +298,11 @@ impl Cluster {
         let _ = self.shared.holds_keys.set(Box::new(holds_keys));
     }
 
-    /// Who of these nodes does not reach whom, where one of the two votes: they are asked to try, which takes a second or so
-    /// if one is silent.
-    pub async fn misses_among(&self, nodes: Vec<NodeId>) -> Vec<seek::Miss> {
+    /// Who of these nodes does not reach whom, where one of the two votes; the first miss of each. They are asked to try,
+    /// which takes a second or so if one is silent; not while some are of an earlier release. `None` if too many ask at once.
+    pub async fn misses_among(&self, nodes: Vec<NodeId>) -> Option<Vec<seek::Miss>> {
         let shared = Arc::clone(&self.shared);
-        let voters = shared.consensus.voters().voters;
-        let work = self.runtime.spawn(async move { seek::misses(&shared, &nodes, &voters).await });
-        work.await.unwrap_or_default()
+        self.runtime.spawn(async move { seek::misses(&shared, &nodes).await }).await.ok()?
     }
 
     /// Tells how to end the scripts, or the functions, that run at this node: whether there were some.

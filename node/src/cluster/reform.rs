@@ -35,11 +35,10 @@ use tokio::time::sleep;
 use super::ask::exchange;
 use super::identity::mint;
 use super::meet::Turn;
-use super::seek::patience;
 use super::shared::Shared;
 use crate::executor::{blocking, lock};
 use korum_raft::ProposeError;
-use survey::{Survey, survey};
+use survey::{ASK, Survey, survey};
 
 /// Longest time for all of it, from the first election on.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -91,7 +90,7 @@ pub(super) async fn reform(shared: Arc<Shared>) -> Result<Reformed, ReformError>
     tracing::warn!(?lost, formation = %format_args!("{:016x}", formation.0), "an operator re-forms the quorum");
     for (node, address) in &survivors {
         let request = ControlRequest::ReformFollow { formation };
-        match exchange(&shared, *node, address, request, patience(&shared)).await {
+        match exchange(&shared, *node, address, request, ASK).await {
             Ok(ControlReply::Noted) => {}
             Ok(other) => {
                 return Err(ReformError::Unfinished(format!("node {node} does not follow: {other:?}")));
@@ -172,6 +171,11 @@ pub(super) fn standing(shared: &Shared) -> ControlReply {
         return ControlReply::Refused(Refusal::Forbidden(BUSY.into()));
     }
     ControlReply::ReformStanding(survey::standing(shared))
+}
+
+/// Another survivor asks whether this node reaches one of those that it takes for lost.
+pub(super) async fn seek(shared: &Arc<Shared>, lost: BTreeSet<NodeId>) -> ControlReply {
+    ControlReply::ReformSought { found: survey::seek(shared, lost).await }
 }
 
 /// Another survivor re-forms the quorum, with this node. `is_member`: it belongs to this cluster, of which this node's map may

@@ -297,7 +297,9 @@ async fn safe_to_stop(node: &Node, args: &Args<'_>, reply: &mut ReplyWriter<'_>)
     };
     let mut risks = admin::stop::risks(&view, &cluster.consensus().electorates(), &nodes, is_present);
     if risks.is_empty() {
-        let misses = cluster.misses_among(admin::stop::staying(&view, &nodes)).await;
+        let Some(misses) = cluster.misses_among(admin::stop::staying(&view, &nodes)).await else {
+            return reply.error("TRYAGAIN the links between the nodes are being tried for others; ask again");
+        };
         risks.extend(misses.into_iter().map(admin::stop::Risk::Unreached));
     }
     reply.lines(&admin::stop::text(&nodes, &risks));

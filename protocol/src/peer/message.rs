@@ -226,10 +226,10 @@ pub enum ControlRequest {
     },
     /// To any member, from one whose operator re-forms a lost quorum: how far have you come?
     ReformAsk,
-    /// To any member: do you reach one of these?
-    Seek {
-        /// Who is to be dialed.
-        nodes: BTreeSet<NodeId>,
+    /// To those who answered that: I reach none of these. Do you?
+    ReformSeek {
+        /// Who is to be left behind.
+        lost: BTreeSet<NodeId>,
     },
     /// To a member that survives the loss of the quorum: from now on the cluster is this one.
     ReformFollow {
@@ -274,7 +274,7 @@ pub enum ControlRequest {
         /// Which run of the sender.
         incarnation: Incarnation,
     },
-    /// To any member, from the leader, before it gives up what only this run has: do you know anything of it?
+    /// To any member: do you reach this run, or know that it rests?
     Inquire {
         /// Who.
         node: NodeId,
@@ -315,8 +315,8 @@ pub enum ControlReply {
     CannotMeet(CannotMeet),
     /// To [`ControlRequest::ReformAsk`].
     ReformStanding(Survivor),
-    /// To [`ControlRequest::Seek`].
-    Sought {
+    /// To [`ControlRequest::ReformSeek`].
+    ReformSought {
         /// One that is there.
         found: Option<NodeId>,
     },

@@ -102,7 +102,7 @@ metrics! {
     Gauge "korum_partitions_moving" [] "Partitions of the cluster that are on their way to another node." |it, out| out.one(it.info.counts.moving);
     Gauge "korum_partitions_waiting" [] "Partitions of the cluster whose missing copy is on a node that is down." |it, out| out.one(it.info.counts.waiting);
     Gauge "korum_partitions_short" [] "Partitions of the cluster with fewer copies than wanted." |it, out| out.one(it.info.counts.short);
-    Gauge "korum_partitions_lost" [] "Partitions of the cluster that nobody serves, since all their copies are gone or with nodes that were stopped." |it, out| out.one(it.info.counts.lost);
+    Gauge "korum_partitions_lost" [] "Partitions of the cluster that nobody serves, since all their copies are gone or with nodes that were stopped, or that the leader does not reach." |it, out| out.one(it.info.counts.lost);
     Counter "korum_partitions_lost_total" [] "How often a partition has lost all its copies, since the cluster was created." |it, out| out.one(it.info.lost_total);
     Gauge "korum_moves_streaming" [] "Partitions that this node is streaming to others." |it, out| out.one(it.info.state.streaming);
     Counter "korum_moves_sent_bytes_total" [] "Bytes of partitions that this node has streamed to others." |it, out| out.one(it.info.totals.get(StreamedBytes));

@@ -292,3 +292,14 @@ fn evidence_is_kept_for_a_while_and_told_once() {
     assert_eq!(log.recent(now + Duration::from_secs(3))[0].age_ms, 2000);
     assert!(log.recent(now + Duration::from_secs(30)).is_empty());
 }
+
+#[test]
+fn a_node_that_is_down_is_waited_for_anew_when_another_one_reaches_it() {
+    let mut world = World::new();
+    world.map.nodes.get_mut(&TWO).unwrap().liveness = Liveness::Down { excluded: true };
+    let patience_ms = REST_PATIENCE.as_millis() as u64;
+    assert_eq!(world.run(patience_ms / 2, |_| ()), None);
+    world.watch.reached(TWO, RUN, world.now);
+    let given_up = Decision::GiveUp { node: TWO, incarnation: RUN };
+    assert_eq!(world.run(2 * patience_ms, |_| ()), Some((REST_PATIENCE, given_up)));
+}

@@ -5,17 +5,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
-use korum_protocol::peer::message::{ControlReply, ControlRequest, Survivor};
+use korum_protocol::peer::message::{ControlReply, ControlRequest, Purpose, Survivor};
 use tokio::task::JoinSet;
 
 use super::judge::{Answer, judge};
 use crate::cluster::ask::exchange;
-use crate::cluster::seek::{is_gone, patience};
 use crate::cluster::shared::{Shared, peer_address};
-use crate::net::peer::{DialError, RpcError};
+use crate::net::peer::{DialError, PeerError, RpcError};
+
+/// Longest time for one node to answer.
+pub(super) const ASK: Duration = Duration::from_secs(1);
+/// Longest time for a survivor to find a lost node; less than [`ASK`], in which it has to answer.
+const DIAL: Duration = Duration::from_millis(700);
 
 /// Who is there.
 pub(super) struct Survey {
@@ -55,10 +60,11 @@ pub(super) async fn survey(shared: &Arc<Shared>, view: &View) -> Result<Survey, 
     let lost: BTreeSet<NodeId> =
         answers.iter().filter(|(_, answer)| **answer == Answer::Gone).map(|(node, _)| *node).collect();
     addresses.retain(|node, _| !lost.contains(node));
-    for (node, reply) in ask_all(shared, &addresses, &ControlRequest::Seek { nodes: lost.clone() }).await {
+    for (node, reply) in ask_all(shared, &addresses, &ControlRequest::ReformSeek { lost: lost.clone() }).await
+    {
         match reply {
-            Ok(ControlReply::Sought { found: None }) => {}
-            Ok(ControlReply::Sought { found: Some(found) }) => {
+            Ok(ControlReply::ReformSought { found: None }) => {}
+            Ok(ControlReply::ReformSought { found: Some(found) }) => {
                 return Err(format!(
                     "node {found} is not lost, node {node} reaches it: let this node reach it, too, or end it first"
                 ));
@@ -84,6 +90,23 @@ pub(super) fn standing(shared: &Shared) -> Survivor {
     }
 }
 
+/// Another survivor takes these for lost: says if one of them is there.
+pub(super) async fn seek(shared: &Arc<Shared>, lost: BTreeSet<NodeId>) -> Option<NodeId> {
+    let mut dials = JoinSet::new();
+    for node in lost.into_iter().filter(|node| *node != shared.me()) {
+        let shared = Arc::clone(shared);
+        dials.spawn(async move {
+            let is_there = match shared.rpc.probe(node, Purpose::Control, DIAL).await {
+                Some(Err(error)) => !is_gone(&error),
+                Some(Ok(_)) => true,
+                None => false,
+            };
+            is_there.then_some(node)
+        });
+    }
+    dials.join_all().await.into_iter().flatten().min()
+}
+
 /// The same question to all of them, at once.
 async fn ask_all(
     shared: &Arc<Shared>,
@@ -95,7 +118,7 @@ async fn ask_all(
         let (shared, address, question) = (Arc::clone(shared), address.clone(), question.clone());
         questions.spawn(async move {
             shared.rpc.revive(node);
-            (node, exchange(&shared, node, &address, question, patience(&shared)).await)
+            (node, exchange(&shared, node, &address, question, ASK).await)
         });
     }
     questions.join_all().await.into_iter().collect()
@@ -125,5 +148,20 @@ fn understand(reply: Result<ControlReply, RpcError>, is_settled: bool) -> Answer
         Err(error @ (RpcError::Broken(_) | RpcError::Timeout)) => {
             aside(format!("took the question and did not answer it ({error}): end it first"))
         }
+    }
+}
+
+/// Is this what is found where a node is lost? Anything else was said by a living one.
+fn is_gone(error: &DialError) -> bool {
+    match error {
+        DialError::Refused
+        | DialError::Timeout
+        | DialError::Unreachable(_)
+        | DialError::WrongPeer { .. }
+        | DialError::Protocol(PeerError::Truncated | PeerError::Io(_)) => true,
+        // Somebody spoke, if nothing that this node understands; and a living node's certificate may have ended, or this
+        // one's own.
+        DialError::Protocol(_) | DialError::Tls(_) => false,
+        DialError::WrongCluster | DialError::Unauthorized | DialError::Rejected(_) => false,
     }
 }

@@ -43,7 +43,7 @@ pub struct Channel {
     pub(super) appended: Notify,
     /// A batch has had no answer in time.
     pub(super) doubted: Notify,
-    /// Nor has the glance that asks whether it carries anything: it is given no more, whose outcome would be unknown.
+    /// Its trial is overdue (`glance::until_mute`): it gets no more requests, whose outcome would be unknown.
     pub(super) is_mute: AtomicBool,
     ids: AtomicU64,
     /// How many pieces of long answers, of any batch, have come.

@@ -24,7 +24,7 @@ pub(super) const GLANCE_SINCE: u8 = 13;
 /// A connection on which nothing is asked for so long is tried, about when TCP's keepalive would. That also keeps the clocks
 /// of its ends compared (`age`).
 const IDLE: Duration = Duration::from_secs(10);
-/// When that has had no answer for this part of `request-timeout`, requests wait for the answer, or for the next connection.
+/// A connection whose trial has had no answer for this part of `request-timeout` gets no requests until it has one.
 const MUTE_PART: u32 = 5;
 
 /// One on its way; it may be dropped.
