@@ -439,7 +439,8 @@ mod tests {
 
     #[test]
     fn json_has_what_scripts_wait_for() {
-        let json = json(&caught_up(&after(&split(64), &join(3))), &state());
+        let state = NodeState { linked: [2, 3].map(NodeId).into(), ..state() };
+        let json = json(&caught_up(&after(&split(64), &join(3))), &state);
         assert!(json.starts_with('{') && json.ends_with("]}"), "{json}");
         assert!(
             json.contains(

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::canvass::elect_instead_of;
+use super::seek::answers;
 use super::shared::Shared;
 use crate::env::Tick;
 use crate::executor::lock;
@@ -93,6 +94,10 @@ fn suspect(shared: &Shared, event: &PeerEvent) -> Option<Incarnation> {
 async fn probe(shared: Arc<Shared>, node: NodeId, incarnation: Incarnation, wait: Duration) -> Probe {
     sleep(wait).await;
     let began = shared.clock.now();
+    // A connection that is closed at once is a hint for the other end, which would dial back, and so on without end.
+    if shared.rpc.has_enough(node, Purpose::Control) && answers(&shared, node, DIAL).await {
+        return Probe { node, incarnation, began, outcome: Outcome::Unclear };
+    }
     let outcome = match shared.rpc.probe(node, Purpose::Control, DIAL).await {
         Some(Ok(found)) if found > incarnation => Outcome::Gone,
         Some(Ok(_)) => Outcome::Answered,

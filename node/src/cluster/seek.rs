@@ -41,13 +41,18 @@ pub(super) fn patience(shared: &Shared) -> Duration {
     shared.timing.lease.clamp(PATIENCE_MIN, PATIENCE_MAX)
 }
 
+/// Does some run of a node answer in time, on a connection that is kept if there is one?
+pub(super) async fn answers(shared: &Shared, node: NodeId, limit: Duration) -> bool {
+    let address = shared.rpc.address_of(node).unwrap_or_default();
+    exchange(shared, node, &address, ControlRequest::WhoLeads, limit).await.is_ok()
+}
+
 /// What this node finds of a run of another one.
 pub(super) async fn find(shared: &Shared, (node, incarnation): Run) -> Whereabouts {
-    let (fifth, address) = (patience(shared) / 5, shared.rpc.address_of(node).unwrap_or_default());
-    // Not a dial each time: one that finds no room in the pool is closed, which makes the other end dial back.
-    let is_reached =
-        exchange(shared, node, &address, ControlRequest::WhoLeads, fifth * ASK_FIFTHS).await.is_ok()
-            || matches!(shared.rpc.probe(node, Purpose::Control, fifth * DIAL_FIFTHS).await, Some(Ok(_)));
+    let fifth = patience(shared) / 5;
+    // Not a dial each time: one that finds no room in the pool is closed, which makes the other end look too.
+    let is_reached = answers(shared, node, fifth * ASK_FIFTHS).await
+        || matches!(shared.rpc.probe(node, Purpose::Control, fifth * DIAL_FIFTHS).await, Some(Ok(_)));
     if is_reached {
         Whereabouts::Reached
     } else if lock(&shared.leading).watch.takes_for_resting(node, incarnation) {

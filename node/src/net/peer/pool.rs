@@ -205,6 +205,11 @@ impl Pool {
             .max()
     }
 
+    /// Would one more connection be closed, and not kept?
+    pub fn is_full(&self, node: NodeId, purpose: Purpose) -> bool {
+        self.slots().get(&(node, purpose)).is_some_and(|slot| slot.idle.len() >= IDLE_MAX)
+    }
+
     /// Ends all that there is of a node.
     pub fn forget(&self, node: NodeId) {
         self.slots().retain(|(peer, _), _| *peer != node);

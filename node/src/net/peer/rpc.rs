@@ -155,6 +155,12 @@ impl PeerRpc {
         self.pool.revive(node);
     }
 
+    /// Would the connection of a [probe](Self::probe) be closed, since enough are kept?
+    #[must_use]
+    pub fn has_enough(&self, node: NodeId, purpose: Purpose) -> bool {
+        self.pool.is_full(node, purpose)
+    }
+
     /// Dials a node now, to see whether it is there, and says which run of it answered. `None` when it is not
     /// known where it is reached. A dial that is under way for requests may have begun too early to prove anything.
     pub async fn probe(
