@@ -48,13 +48,12 @@ pub fn staying(view: &View, nodes: &[NodeId]) -> Vec<NodeId> {
 #[must_use]
 pub fn risks(view: &View, electorates: &[BTreeSet<NodeId>], nodes: &[NodeId], is_present: bool) -> Vec<Risk> {
     let is_up = |id: &NodeId| view.map.is_up(*id);
-    let staying = staying(view, nodes);
-    let stays = |id: &NodeId| staying.contains(id);
+    let stays = |id: &NodeId| !nodes.contains(id) && is_up(id);
     let mut risks = Vec::new();
     if !is_present {
         risks.push(Risk::CannotTell);
     }
-    if staying.is_empty() {
+    if !view.map.nodes.keys().any(stays) {
         risks.push(Risk::NobodyLeft);
         return risks;
     }
@@ -176,6 +175,12 @@ mod tests {
         let up: Vec<u64> = (1..=3).filter(|&id| id != down).collect();
         let risks = ask(&view, &[1, 2, 3], &up[..1]);
         assert!(risks.contains(&Risk::NoQuorum { left: 1, voters: 3 }), "{risks:?}");
+    }
+
+    #[test]
+    fn a_map_that_may_be_old_gives_no_yes() {
+        let voters = [BTreeSet::from([NodeId(1)])];
+        assert_eq!(risks(&split(64), &voters, &ids(&[2]), false), [Risk::CannotTell]);
     }
 
     #[test]

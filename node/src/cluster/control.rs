@@ -17,7 +17,6 @@ use korum_protocol::peer::wire::{decode, encode};
 use tokio::time::{sleep, timeout};
 
 use super::Run;
-use super::ask::exchange;
 use super::coordinator::has_only_copies;
 use super::liveness::Why;
 use super::shared::{Shared, peer_address};
@@ -387,23 +386,22 @@ async fn see_heirs(shared: &Shared, leaving: NodeId) {
     let mut missing = Vec::new();
     for (&node, record) in view.map.nodes.iter().filter(|(node, record)| **node != leaving && record.is_up())
     {
-        let address = shared.rpc.address_of(node).unwrap_or_else(|| peer_address(&record.addresses));
-        if !is_there(shared, node, record.incarnation, &address).await {
+        if !is_there(shared, node, record.incarnation).await {
             let incarnation = record.incarnation;
             if node != shared.me() {
                 shared.report(PeerEvent { node, incarnation: Some(incarnation), trouble: Trouble::Broken });
             }
-            missing.push((node, incarnation, address));
+            missing.push((node, incarnation));
         }
     }
     let missed = shared.clock.now();
     let all = async {
-        for (node, run, address) in &missing {
+        for (node, run) in &missing {
             while shared.view().is_some_and(|view| view.map.is_up_as(*node, *run)) {
                 reach::note_waiting(shared, leaving);
                 // A heartbeat alone may have been under way when it ended.
                 let is_heard = lock(&shared.leading).watch.has_heard_since(*node, *run, missed);
-                if is_heard && is_there(shared, *node, *run, address).await {
+                if is_heard && is_there(shared, *node, *run).await {
                     break;
                 }
                 sleep(TURN).await;
@@ -414,11 +412,11 @@ async fn see_heirs(shared: &Shared, leaving: NodeId) {
 }
 
 /// Does this run answer? A later one of its node may have begun empty.
-async fn is_there(shared: &Shared, node: NodeId, run: Incarnation, address: &str) -> bool {
+async fn is_there(shared: &Shared, node: NodeId, run: Incarnation) -> bool {
     if node == shared.me() {
         return run == shared.local.incarnation();
     }
-    if exchange(shared, node, address, ControlRequest::WhoLeads, HEIR).await.is_err() {
+    if !seek::answers(shared, node, HEIR).await {
         return false;
     }
     let is_linked = {

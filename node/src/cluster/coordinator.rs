@@ -98,8 +98,7 @@ fn lead(shared: &Arc<Shared>) {
     // That this runs is this node's own sign of life: a heartbeat to itself may still wait for a leader that is
     // gone, and its silence must not cost what only this node holds.
     leading.watch.heard(shared.me(), shared.local.incarnation(), view.map.epoch, now);
-    let since = leading.grants.leading().map_or(now, |(_, since)| since);
-    if reach::is_deaf(shared, since, shared.timing.lease) {
+    if reach::is_deaf(shared, &leading.grants, shared.timing.lease) {
         leading.watch.listen_anew(now);
     }
     let rereplicate_after = Duration::from_millis(shared.rereplicate_after_ms.load(Relaxed));
@@ -175,8 +174,7 @@ fn reconsider(
     why: Why,
 ) -> Option<Why> {
     let (now, node) = (shared.clock.now(), run.0);
-    let since = leading.grants.leading().map_or(now, |(_, since)| since);
-    if why == Why::Silent && reach::is_deaf(shared, since, reach::lately(shared)) {
+    if why == Why::Silent && reach::is_deaf(shared, &leading.grants, reach::lately(shared)) {
         return None;
     }
     if matches!(why, Why::Left | Why::Rests) || !has_only_copies(view, node) {

@@ -456,48 +456,5 @@ impl Watch {
     }
 }
 
-/// Recent proofs that runs are gone, as this node saw them; kept by all, so that a new leader starts from them.
-#[derive(Debug, Default)]
-pub struct EvidenceLog {
-    seen: BTreeMap<NodeId, (Incarnation, Tick)>,
-}
-
-impl EvidenceLog {
-    /// How long evidence is repeated: longer than an election and a takeover.
-    const KEPT: Duration = Duration::from_secs(10);
-
-    /// A dial proved this run gone; true if that was not known yet.
-    pub fn add(&mut self, node: NodeId, incarnation: Incarnation, now: Tick) -> bool {
-        let known = self.seen.insert(node, (incarnation, now));
-        known.is_none_or(|(known, at)| known != incarnation || now.since(at) > Self::KEPT)
-    }
-
-    /// The node answered (or is down in the map): the evidence is settled.
-    pub fn clear(&mut self, node: NodeId) {
-        self.seen.remove(&node);
-    }
-
-    /// Is this run known to be gone?
-    #[must_use]
-    pub fn holds(&self, node: NodeId, incarnation: Incarnation, now: Tick) -> bool {
-        self.seen.get(&node).is_some_and(|(known, at)| *known == incarnation && now.since(*at) <= Self::KEPT)
-    }
-
-    /// What is still recent, in message form.
-    #[must_use]
-    pub fn recent(&mut self, now: Tick) -> Vec<korum_protocol::peer::message::Evidence> {
-        self.seen.retain(|_, (_, at)| now.since(*at) <= Self::KEPT);
-        self.seen
-            .iter()
-            .take(korum_protocol::peer::message::EVIDENCE_MAX)
-            .map(|(&node, &(incarnation, at))| korum_protocol::peer::message::Evidence {
-                node,
-                incarnation,
-                age_ms: now.since(at).as_millis() as u32,
-            })
-            .collect()
-    }
-}
-
 #[cfg(test)]
 mod tests;

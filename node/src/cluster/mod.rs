@@ -3,12 +3,13 @@
 //! For: [`Cluster`], the one value by which the rest of the node meets Raft, leases, liveness and membership.
 //! Not here: data. This room runs on a thread of its own (and Raft on another), so that data never delays it.
 //! Next: `start` puts it together; `heartbeat`, `probe`, `reach` and `canvass` run on every node, `coordinator` and `inquiry`
-//! act on the leader; `lease`, `liveness`, `membership` and `handed_over` decide, and are pure.
+//! act on the leader; `lease`, `evidence`, `liveness`, `membership` and `handed_over` decide, and are pure.
 
 mod ask;
 mod canvass;
 mod control;
 mod coordinator;
+mod evidence;
 pub mod handed_over;
 mod heartbeat;
 pub mod identity;

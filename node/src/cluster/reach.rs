@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use korum_protocol::id::NodeId;
-use korum_protocol::peer::message::ControlRequest;
 use tokio::time::{sleep, timeout};
 
-use super::ask::exchange;
+use super::lease::Grants;
+use super::seek::answers;
 use super::shared::Shared;
 use crate::env::Tick;
 use crate::executor::lock;
@@ -60,9 +60,9 @@ pub(super) fn is_shunned(shared: &Shared, node: NodeId) -> bool {
     missed > shared.rpc.answered(node)
 }
 
-/// Has no quorum reached this node for so long a `time`, while it has led `since` before that?
-pub(super) fn is_deaf(shared: &Shared, since: Tick, time: Duration) -> bool {
-    shared.clock.now().since(since) > time
+/// Has no quorum reached this node for so long a `time`, all of which it has led?
+pub(super) fn is_deaf(shared: &Shared, grants: &Grants, time: Duration) -> bool {
+    grants.leading().is_some_and(|(_, since)| shared.clock.now().since(since) > time)
         && !shared.consensus.is_quorum(|node| has_asked(shared, node, time))
 }
 
@@ -78,10 +78,9 @@ pub(super) fn lately(shared: &Shared) -> Duration {
 
 async fn ask_back(shared: Arc<Shared>, node: NodeId) {
     let (began, patience) = (shared.clock.now(), shared.timing.lease);
-    let address = || shared.rpc.address_of(node).unwrap_or_default();
     shared.rpc.revive(node);
     let asking = async {
-        while exchange(&shared, node, &address(), ControlRequest::WhoLeads, lately(&shared)).await.is_err() {
+        while !answers(&shared, node, lately(&shared)).await {
             sleep(shared.timing.heartbeat).await;
         }
     };
@@ -92,7 +91,7 @@ async fn ask_back(shared: Arc<Shared>, node: NodeId) {
     if is_missed && !is_shunned(&shared, node) {
         tracing::warn!(
             ?node,
-            address = address(),
+            address = shared.rpc.address_of(node),
             "a node reaches this one and is not reached itself, so it counts as cut off: open its peer port"
         );
     }

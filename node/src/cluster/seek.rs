@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::Run;
 use super::ask::exchange;
-use super::shared::Shared;
+use super::shared::{Shared, peer_address};
 use crate::executor::lock;
 
 /// The first version of the peer protocol that knows [`ControlRequest::Inquire`].
@@ -43,7 +43,8 @@ pub(super) fn patience(shared: &Shared) -> Duration {
 
 /// Does some run of a node answer in time, on a connection that is kept if there is one?
 pub(super) async fn answers(shared: &Shared, node: NodeId, limit: Duration) -> bool {
-    let address = shared.rpc.address_of(node).unwrap_or_default();
+    let in_map = || Some(peer_address(&shared.view()?.map.nodes.get(&node)?.addresses));
+    let address = shared.rpc.address_of(node).or_else(in_map).unwrap_or_default();
     exchange(shared, node, &address, ControlRequest::WhoLeads, limit).await.is_ok()
 }
 

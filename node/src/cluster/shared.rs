@@ -14,11 +14,12 @@ use korum_protocol::peer::message::LeaderHint;
 use tokio::sync::{Notify, RwLock, mpsc, watch};
 
 use super::Run;
+use super::evidence::EvidenceLog;
 use super::handed_over::HandedOver;
 use super::identity::Identity;
 use super::inquiry::Inquiries;
 use super::lease::{Grants, Lease, Timing};
-use super::liveness::{EvidenceLog, Watch};
+use super::liveness::Watch;
 use super::reach::Askers;
 use super::{Callbacks, Legacy, Standing};
 use crate::env::{Clock, Tick};

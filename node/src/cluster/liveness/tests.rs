@@ -282,18 +282,6 @@ fn patience_with_a_resting_node_begins_when_losses_are_no_longer_refused() {
 }
 
 #[test]
-fn evidence_is_kept_for_a_while_and_told_once() {
-    let (mut log, now) = (EvidenceLog::default(), Tick(50_000_000_000));
-    assert!(log.add(TWO, RUN, now));
-    assert!(!log.add(TWO, RUN, now + Duration::from_secs(1)));
-    assert!(log.add(TWO, RUN.next(), now + Duration::from_secs(1)));
-    assert!(log.holds(TWO, RUN.next(), now + Duration::from_secs(2)));
-    assert!(!log.holds(TWO, RUN, now));
-    assert_eq!(log.recent(now + Duration::from_secs(3))[0].age_ms, 2000);
-    assert!(log.recent(now + Duration::from_secs(30)).is_empty());
-}
-
-#[test]
 fn a_node_that_is_down_is_waited_for_anew_when_another_one_reaches_it() {
     let mut world = World::new();
     world.map.nodes.get_mut(&TWO).unwrap().liveness = Liveness::Down { excluded: true };

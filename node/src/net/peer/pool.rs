@@ -206,7 +206,7 @@ impl Pool {
     }
 
     /// Would one more connection be closed, and not kept?
-    pub fn is_full(&self, node: NodeId, purpose: Purpose) -> bool {
+    pub fn has_enough(&self, node: NodeId, purpose: Purpose) -> bool {
         self.slots().get(&(node, purpose)).is_some_and(|slot| slot.idle.len() >= IDLE_MAX)
     }
 

@@ -158,7 +158,7 @@ impl PeerRpc {
     /// Would the connection of a [probe](Self::probe) be closed, since enough are kept?
     #[must_use]
     pub fn has_enough(&self, node: NodeId, purpose: Purpose) -> bool {
-        self.pool.is_full(node, purpose)
+        self.pool.has_enough(node, purpose)
     }
 
     /// Dials a node now, to see whether it is there, and says which run of it answered. `None` when it is not
