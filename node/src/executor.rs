@@ -256,6 +256,12 @@ impl Executor {
         self.workers[free.unwrap_or(turn % count)].spawn(task)
     }
 
+    /// The runtime of the worker, if there is no other.
+    #[must_use]
+    pub fn only_worker(&self) -> Option<&Handle> {
+        self.workers.first().filter(|_| self.workers.len() == 1)
+    }
+
     /// Runs a task on the worker with this number.
     pub fn spawn_on(&self, worker: usize, task: impl Future<Output = ()> + Send + 'static) {
         self.workers[worker].spawn(task);

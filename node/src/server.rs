@@ -194,7 +194,7 @@ async fn live(
     tasks.spawn(service::watch(Arc::clone(&node)));
     let mut acceptors = JoinSet::new();
     for entrance in &*entrances {
-        acceptors.spawn(entrance.clone().accept(Arc::clone(&node)));
+        entrance.open(&node, &mut acceptors);
     }
     tracing::info!(
         node = %node.id(),

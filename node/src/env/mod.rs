@@ -3,6 +3,7 @@
 //! For: letting a simulator stand where the world stands.
 //! Not here: anything that decides.
 
+pub mod acceptor;
 pub mod clock;
 pub mod mistake;
 pub mod processors;

@@ -27,8 +27,6 @@ mod system {
     const UNREAD_BYTES: usize = 256 << 10;
     /// With a round trip of at most so long a peer is near: those bytes allow it 200 MB a second or more.
     const NEAR: Duration = Duration::from_millis(1);
-    /// The shortest and the longest silence before a probe that Linux takes (`TCP_KEEPIDLE`, tcp(7)).
-    const SILENCE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32_767));
 
     /// The addresses that `host:port` stands for, in the order in which to try them.
     ///
@@ -77,23 +75,6 @@ mod system {
             info.tcpi_rtt
         };
         (micros > 0).then(|| Duration::from_micros(micros.into()))
-    }
-
-    /// As [`tune`] for a client, whose machine is asked after so long a silence, if it is not zero: nine hours at most.
-    /// What the system refuses, the connection goes without: no setting keeps clients out.
-    pub fn tune_client(stream: &TcpStream, silence: Duration) {
-        let mut tuned = stream.set_nodelay(true);
-        if !silence.is_zero() {
-            let silence = silence.clamp(SILENCE.0, SILENCE.1);
-            // A third of the time between probes, as Redis has it.
-            let interval = (silence / 3).max(SILENCE.0);
-            let keepalive =
-                socket2::TcpKeepalive::new().with_time(silence).with_interval(interval).with_retries(3);
-            tuned = tuned.and(socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive));
-        }
-        if let Err(error) = tuned {
-            tracing::debug!(%error, "the system refuses an option of a client's connection");
-        }
     }
 
     /// Hands the system as much as it takes without waiting; how many bytes that is.
@@ -192,27 +173,6 @@ mod system {
                 std::iter::from_fn(|| offer(&mut writer, &sent).ok().filter(|&n| n > 0)).sum();
             assert!(waiting <= 1 << 20, "{waiting}");
         }
-
-        #[tokio::test]
-        async fn any_silence_may_be_asked_for() {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let address = listener.local_addr().unwrap();
-            for (wanted_ms, seconds) in [
-                (0, None),
-                (1, Some(1)),
-                (300_000, Some(300)),
-                (86_400_000, Some(32_767)),
-                (u64::MAX, Some(32_767)),
-            ] {
-                let stream = TcpStream::connect(address).await.unwrap();
-                tune_client(&stream, Duration::from_millis(wanted_ms));
-                let socket = socket2::SockRef::from(&stream);
-                assert_eq!(socket.keepalive().unwrap(), seconds.is_some(), "{wanted_ms} ms");
-                if let Some(seconds) = seconds {
-                    assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(seconds));
-                }
-            }
-        }
     }
 }
 
@@ -252,9 +212,6 @@ mod system {
         Ok(())
     }
 
-    /// The same.
-    pub fn tune_client(_: &TcpStream, _: std::time::Duration) {}
-
     /// Writes as much as the wire takes without waiting; how many bytes that is.
     ///
     /// # Errors
@@ -282,5 +239,5 @@ mod system {
 
 pub use system::{
     DetachedStream, OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, ended, listen, offer,
-    offer_slices, resolve, tune, tune_client,
+    offer_slices, resolve, tune,
 };

@@ -4,11 +4,14 @@
 //! signature takes as long as a thousand requests.
 //! Not here: peers (`peer::server`).
 
+use std::convert::Infallible;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
+use tokio::task::JoinSet;
 
 use super::clients::{Place, TOO_MANY};
 use super::connection::Connection;
@@ -16,7 +19,8 @@ use super::session::PortKind;
 use super::socket::Socket;
 use super::tls::{Certified, Tls, places};
 use crate::admin::stats::Counter;
-use crate::env::transport::{DetachedStream, TcpListener, TcpStream, tune_client};
+use crate::env::acceptor::Acceptor;
+use crate::env::transport::{DetachedStream, TcpStream};
 use crate::executor::worker_number;
 use crate::node::Node;
 
@@ -27,7 +31,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct Entrance {
     /// Where it listens.
-    pub listener: Arc<TcpListener>,
+    pub acceptor: Arc<Acceptor>,
     /// How it behaves.
     pub port: PortKind,
     /// What is spoken there, if it is TLS.
@@ -35,34 +39,46 @@ pub struct Entrance {
 }
 
 impl Entrance {
-    /// Accepts until the task is dropped.
-    pub async fn accept(self, node: Arc<Node>) {
+    /// Accepts on a task among `tasks`. A single worker does that itself, unless a greeter comes first: waking one more
+    /// thread is a quarter of what a connection for one request costs.
+    pub fn open(&self, node: &Arc<Node>, tasks: &mut JoinSet<()>) {
+        let accepting = self.clone().accept(Arc::clone(node));
+        match node.executor().only_worker().filter(|_| self.tls.is_none()) {
+            Some(worker) => tasks.spawn_on(accepting, worker),
+            None => tasks.spawn(accepting),
+        };
+    }
+
+    async fn accept(self, node: Arc<Node>) {
         loop {
-            match self.listener.accept().await {
-                Ok((stream, address)) => self.take_in(&node, stream, address).await,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let Err(error) = self.take_all_in(&node).await;
+            tracing::warn!(%error, "cannot accept a connection");
+            tokio::time::sleep(ACCEPT_PAUSE).await;
         }
     }
 
-    async fn take_in(&self, node: &Arc<Node>, mut stream: TcpStream, address: SocketAddr) {
+    async fn take_all_in(&self, node: &Arc<Node>) -> io::Result<Infallible> {
+        let incoming = self.acceptor.incoming()?;
+        loop {
+            let (stream, address) = incoming.next(|| node.config().network.tcp_keepalive).await?;
+            self.take_in(node, stream, address).await;
+        }
+    }
+
+    async fn take_in(&self, node: &Arc<Node>, stream: DetachedStream, address: SocketAddr) {
         let Ok(local) = stream.local_addr() else { return };
         let now = node.clock().now();
         node.stats.of(worker_number()).add(Counter::Connections, 1);
         let Some(place) = node.clients.enter(address, local, self.port, now, node.live.maxclients()) else {
             node.stats.of(worker_number()).add(Counter::RejectedConnections, 1);
             // Whoever does not take one line now finds the connection closed. With TLS nobody would understand it.
-            if self.tls.is_none() {
+            if self.tls.is_none()
+                && let Ok(mut stream) = TcpStream::from_std(stream)
+            {
                 let _ = stream.write_all(format!("-{TOO_MANY}\r\n").as_bytes()).await;
             }
             return;
         };
-        tune_client(&stream, node.config().network.tcp_keepalive);
-        // Off this thread's poller, for another thread's.
-        let Ok(stream) = stream.into_std() else { return };
         let (moved, port) = (Arc::clone(node), self.port);
         match self.tls.clone() {
             None => node.spawn_where_free(async move {

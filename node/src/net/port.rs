@@ -4,7 +4,10 @@
 //! Not here: accepting connections (`listener`, `http`, `peer`).
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::time::Duration;
 
+use crate::env::acceptor::Acceptor;
 use crate::env::transport::{TcpListener, listen};
 
 /// A port is taken, or not allowed.
@@ -38,4 +41,17 @@ impl PortError {
 /// When the system refuses; the text says what to do.
 pub async fn open(address: String, setting: &'static str) -> Result<TcpListener, PortError> {
     listen(&address).await.map_err(|source| PortError { address, setting, source })
+}
+
+/// The same for clients, with the `tcp-keepalive` that most of them will have.
+///
+/// # Errors
+/// As [`open`].
+pub async fn open_to_clients(
+    address: SocketAddr,
+    setting: &'static str,
+    silence: Duration,
+) -> Result<Acceptor, PortError> {
+    let refused = |source| PortError { address: address.to_string(), setting, source };
+    Acceptor::open(address, silence).await.map_err(refused)
 }

@@ -82,8 +82,9 @@ pub(super) async fn listen(config: &Config, tls: Option<&Arc<Tls>>) -> Result<Ve
     let mut entrances = Vec::new();
     for (number, port, tls, setting) in ports.into_iter().filter(|(number, ..)| *number != 0) {
         for &ip in &network.bind {
-            let listener = Arc::new(port::open(SocketAddr::new(ip, number).to_string(), setting).await?);
-            entrances.push(Entrance { listener, port, tls: tls.cloned() });
+            let acceptor =
+                port::open_to_clients(SocketAddr::new(ip, number), setting, network.tcp_keepalive).await?;
+            entrances.push(Entrance { acceptor: Arc::new(acceptor), port, tls: tls.cloned() });
         }
     }
     Ok(entrances)
