@@ -287,14 +287,9 @@ impl Consensus {
     /// Waits until Raft has stopped, and says why. Unasked, it stops when the disk fails; the node
     /// cannot go on then.
     pub async fn ended(&self) -> String {
-        let mut metrics = self.metrics.clone();
-        match metrics.wait_for(|metrics| metrics.running_state.is_err()).await {
-            Ok(metrics) => match &metrics.running_state {
-                Err(reason) => reason.to_string(),
-                Ok(()) => unreachable!("waited for an error"),
-            },
-            Err(_) => "raft stopped".into(),
-        }
+        // Who leads is told until then. Metrics would wake the caller's thread for every message of Raft.
+        let _ = self.leader().wait_for(|_| false).await;
+        self.metrics.borrow().running_state.as_ref().err().map_or("raft stopped".into(), ToString::to_string)
     }
 
     /// Stops Raft in good order and waits until everything is written and both threads have ended.

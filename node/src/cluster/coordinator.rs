@@ -26,6 +26,8 @@ use korum_raft::ProposeError;
 
 /// How often a leader judges without being asked to: a small part of a lease.
 const LOOK: Duration = Duration::from_millis(20);
+/// The same while there is nobody to be judged.
+const LOOK_ALONE: Duration = Duration::from_millis(100);
 /// How often leadership is confirmed: a part of the confirm window that leaves time for a slow round trip.
 const CONFIRM: Duration = Duration::from_millis(50);
 /// Longest time for one step of membership; Raft's own limits lie below it.
@@ -41,17 +43,19 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut leader = shared.consensus.leader();
     let mut views = shared.consensus.views();
     loop {
-        if shared.leads() {
+        let leads = shared.leads();
+        if leads {
             lead(&shared);
         } else {
             lock(&shared.leading).grants.step_down();
         }
+        let is_alone = shared.view().is_some_and(|view| view.map.nodes.len() == 1);
         tokio::select! {
             biased;
             () = shared.look.notified() => {}
             changed = leader.changed() => if changed.is_err() { return },
             changed = views.changed() => if changed.is_err() { return },
-            () = sleep(LOOK) => {}
+            () = sleep(if is_alone { LOOK_ALONE } else { LOOK }), if leads => {}
         }
     }
 }
@@ -59,8 +63,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
 /// Confirms leadership for ever.
 pub(super) async fn confirm(shared: Arc<Shared>) {
     loop {
-        let term = lock(&shared.leading).grants.leading().map(|(term, _)| term);
-        if let Some(term) = term.filter(|term| *term == shared.consensus.term()) {
+        let Some((term, _)) = lock(&shared.leading).grants.leading() else {
+            shared.confirm.notified().await;
+            continue;
+        };
+        if term == shared.consensus.term() {
             let began = shared.clock.now();
             // A confirmation of a later term proves nothing about this one, so the term must have stayed.
             if shared.consensus.confirm_leadership().await.is_ok() && shared.consensus.term() == term {

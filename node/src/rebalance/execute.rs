@@ -31,7 +31,10 @@ use korum_raft::ProposeError;
 /// Longest pause between two looks, well below `silence::OWN_SILENCE`; changes wake the loop at once. A look
 /// is at all partitions if none was for so long.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// The same, while copies are under way, or a peer owes acknowledgements: each partition that is written then waits for
+/// When nothing has been to do for so long, and the map has stayed, a look is at all partitions only so often: it takes the
+/// lock of each from the workers' caches.
+const CALM: Duration = Duration::from_secs(2);
+/// As [`LOOK_AGAIN`], while copies are under way, or a peer owes acknowledgements: each partition that is written then waits for
 /// a look.
 const LOOK_AT_BUSY: Duration = Duration::from_millis(20);
 /// Shortest pause between two slices of chunks. Those that clients wait for go on for as long without one.
@@ -74,6 +77,8 @@ struct Rebalancer {
     /// When all partitions were looked at, and in which membership epoch.
     looked_at_all: Tick,
     membership_epoch: Epoch,
+    /// When there was last something to do, or a new map.
+    stirred: Tick,
 }
 
 /// What one look found.
@@ -112,6 +117,7 @@ pub async fn run(node: Arc<Node>) {
         told_full: BTreeMap::new(),
         looked_at_all: Tick::default(),
         membership_epoch: Epoch(0),
+        stirred: Tick::default(),
     };
     loop {
         let began = node.clock().now();
@@ -136,12 +142,16 @@ impl Rebalancer {
             return false;
         }
         let view = self.node.view();
-        self.plan(&view);
         let stalled = self.stalled_peers(&view, now);
-        let is_for_all = self.node.links().take_behind()
+        let is_urgent = self.node.links().take_behind()
             || !stalled.is_empty()
-            || self.membership_epoch != view.map.membership_epoch
-            || now.since(self.looked_at_all) >= LOOK_AGAIN;
+            || self.membership_epoch != view.map.membership_epoch;
+        if is_urgent || self.planned != view.map.epoch || !self.missing.is_empty() || !self.busy.is_empty() {
+            self.stirred = now;
+        }
+        self.plan(&view);
+        let pause = if now.since(self.stirred) < CALM { LOOK_AGAIN } else { CALM };
+        let is_for_all = is_urgent || now.since(self.looked_at_all) >= pause;
         self.streams.hear(now);
         let mut found = Found::default();
         if is_for_all {
