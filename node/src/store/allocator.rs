@@ -29,7 +29,7 @@ pub use self::pager::{give_back, give_gaps_back, split_first_pages, start_pager}
 pub(super) use self::pool::{begin_leaving, count_emptied, slab_at};
 use self::slabs::Class;
 pub(super) use self::slabs::SLAB_BYTES;
-pub use self::space::keep_within;
+pub use self::space::{keep_within, let_linger};
 use super::near::LINE_BYTES;
 
 /// How long free pages are kept, ms. The crate has no name for this option, which comes before one that it names.
@@ -201,6 +201,12 @@ pub fn known_bytes() -> u64 {
 #[must_use]
 pub fn kept_bytes() -> u64 {
     space::kept() as u64
+}
+
+/// The part of that which is only [kept for a moment](let_linger), bytes.
+#[must_use]
+pub fn lingering_bytes() -> u64 {
+    space::lingering() as u64
 }
 
 /// Takes back what is free of this thread's memory, and has whole pages given to the system.

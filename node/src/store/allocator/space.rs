@@ -38,6 +38,10 @@ static EXTENTS: Mutex<Extents<'static>> = Mutex::new(Extents::new());
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
 /// What is taken and what is kept free should be no more than that together, bytes.
 static CEILING: AtomicUsize = AtomicUsize::new(usize::MAX);
+/// So many bytes may [linger](let_linger).
+static LINGERING_MAX: AtomicUsize = AtomicUsize::new(0);
+/// The most that was taken since that was last set, and in the time before, bytes.
+static PEAKS: [AtomicUsize; 2] = [AtomicUsize::new(0), AtomicUsize::new(0)];
 
 fn lock() -> MutexGuard<'static, Extents<'static>> {
     executor::lock(&EXTENTS)
@@ -57,9 +61,13 @@ pub fn kept() -> usize {
     lock().used() * UNIT_BYTES
 }
 
-fn count(taken: u32, given: u32) {
-    TAKEN.fetch_add(taken as usize * UNIT_BYTES, Relaxed);
-    TAKEN.fetch_sub(given as usize * UNIT_BYTES, Relaxed);
+/// Under the lock.
+fn count(more: u32, less: u32) {
+    let now = taken() + more as usize * UNIT_BYTES - less as usize * UNIT_BYTES;
+    TAKEN.store(now, Relaxed);
+    if now > PEAKS[0].load(Relaxed) {
+        PEAKS[0].store(now, Relaxed);
+    }
 }
 
 /// Is this address in the space?
@@ -137,6 +145,24 @@ pub fn keep_within(bytes: u64) {
     keep_below_ceiling(lock());
 }
 
+/// Beside what is always kept, up to so many bytes of what was taken lately stay until the second call behind that. Buffers
+/// of long requests and replies are wanted again at once, and a fresh page takes longer than sending what is in it.
+pub fn let_linger(bytes: u64) {
+    let _extents = lock();
+    LINGERING_MAX.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
+    PEAKS[1].store(PEAKS[0].swap(taken(), Relaxed), Relaxed);
+}
+
+/// The bytes of [`kept`] that are about to go, unless they are wanted again.
+pub fn lingering() -> usize {
+    kept().saturating_sub(usual(taken() / UNIT_BYTES) * UNIT_BYTES).min(LINGERING_MAX.load(Relaxed))
+}
+
+/// Free units that are always kept beside so many taken ones, while memory is not short.
+fn usual(taken: usize) -> usize {
+    (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES)
+}
+
 /// Is too much resident, so that nothing may be kept free?
 pub fn is_at_ceiling() -> bool {
     taken() >= CEILING.load(Relaxed)
@@ -157,9 +183,12 @@ pub(super) fn give_back() {
 fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
     loop {
         let taken = extents.len() as usize - extents.free();
-        let usual = (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES);
+        let usual = usual(taken);
         let room = (CEILING.load(Relaxed) / UNIT_BYTES).saturating_sub(taken);
-        let (kept, is_pressing) = (room.clamp(taken / KEPT_PART_PRESSING, usual), room < usual);
+        let peak = PEAKS[0].load(Relaxed).max(PEAKS[1].load(Relaxed)) / UNIT_BYTES;
+        let lingering =
+            peak.saturating_sub(taken).min(LINGERING_MAX.load(Relaxed) / UNIT_BYTES).min(room / 2);
+        let (kept, is_pressing) = (room.clamp(taken / KEPT_PART_PRESSING, usual + lingering), room < usual);
         let Some(excess) = extents.used().checked_sub(kept).filter(|excess| *excess > 0) else { return };
         if excess > WORKER_BYTES_MAX / UNIT_BYTES && worker().is_some() {
             return pager::give_back();

@@ -112,6 +112,31 @@ async fn what_threads_take_is_theirs_alone_and_is_given_back() {
     space::give_back();
     pool::assert_unused();
     space::assert_unused();
+    what_lingers_is_bounded_and_goes();
+}
+
+/// No test of its own: there is one space.
+fn what_lingers_is_bounded_and_goes() {
+    const MOST: u64 = 16 << 20;
+    let lingering_behind = |count| {
+        drop(Vec::from_iter((0..count).map(|_| space_piece(1 << 20))));
+        lingering_bytes()
+    };
+    (0..2).for_each(|_| let_linger(MOST));
+    assert!(lingering_behind(12) > 0 && kept_bytes() >= 12 << 20);
+    assert!(lingering_behind(40) > MOST / 2 && kept_bytes() <= MOST + (4 << 20));
+    for lingers in [true, false] {
+        let_linger(MOST);
+        space::give_back();
+        assert_eq!(lingering_bytes() > 0, lingers);
+    }
+    lingering_behind(40);
+    keep_within(0);
+    space::assert_unused();
+}
+
+fn space_piece(bytes: usize) -> Piece {
+    std::iter::repeat_with(|| Piece::new(bytes, false)).find(|piece| space::holds(piece.place)).unwrap()
 }
 
 #[test]

@@ -43,6 +43,10 @@ const HELD_PART: u64 = 8;
 const TIDY_PART: u64 = 32;
 /// What is resident beside long allocations is taken to fall by this part of the limit at most, from look to look.
 const FALL_PART: u64 = 256;
+/// What was freed of long allocations stays resident until the second count behind that: this part of the limit at most,
+const LINGERING_PART: u64 = 32;
+/// and so many bytes.
+const LINGERING_BYTES_MAX: u64 = 64 << 20;
 /// After so long far above the limit all primaries give in full, unless any key may go: well before writes are
 /// refused (`PATIENCE`).
 const STUCK: Duration = Duration::from_millis(500);
@@ -147,8 +151,9 @@ impl Watch {
 
     fn count(&mut self, node: &Node, resident: u64, now: Tick, is_swollen: bool) {
         let data = node.store().counted_bytes();
+        let lasting = resident.saturating_sub(allocator::lingering_bytes());
         // What clients and links hold is none of data's, and pushes none out.
-        let unexplained = resident.saturating_sub(node.limit.overhead.used(data, 0));
+        let unexplained = lasting.saturating_sub(node.limit.overhead.used(data, 0));
         // Large values that wait are shared with the store.
         let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
@@ -158,14 +163,16 @@ impl Watch {
         let short = (resident - buffers).saturating_sub(allocator::kept_bytes());
         node.limit.overhead.note_waste(short, data, node.clients.len());
         if self.shedding.is_none() && buffers <= data.max(DATA_MIN) / HELD_PART {
-            self.learn(node, resident - buffers, data);
+            self.learn(node, lasting - buffers, data);
         }
         let limit = node.live.maxmemory();
         self.pages.follow(data, allocator::long_bytes(), resident, limit);
         let ceiling = self.long_ceiling(resident + node.limit.overhead.reserved(data, limit), limit);
         allocator::keep_within(if is_swollen { 0 } else { ceiling });
+        let share = if limit == 0 { u64::MAX } else { limit / LINGERING_PART };
+        allocator::let_linger(share.min(LINGERING_BYTES_MAX));
         allocator::give_back();
-        let over = resident.saturating_sub(self.held + node.limit.overhead.base() + data);
+        let over = lasting.saturating_sub(self.held + node.limit.overhead.base() + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
         // It takes up to a millisecond for each GiB of data.
         let pause = if is_swollen { LOOK_NEAR } else { LOOK } * (1 + (data >> 30) as u32);
