@@ -99,7 +99,13 @@ impl Whole<'_> {
         let (start, longest) = (batch.last().start, longest_answer(self.node));
         let has_copied_much = |batch: &Batch| batch.out.copied_since(start).len() >= COPIED_BYTES_MAX;
         for keys in keys.chunks(AT_ONCE) {
-            let done = if has_copied_much(batch) { 0 } else { self.run_row(batch, keys) };
+            let (mut done, mut is_full) = (0, true);
+            // Behind a row that has ended for its bytes comes another: the general way copies each value twice.
+            while is_full && done < keys.len() && !has_copied_much(batch) {
+                let full = batch.out.len() + ROW_BYTES;
+                done += self.run_row(batch, &keys[done..]);
+                is_full = batch.out.len() >= full;
+            }
             let mut rest = keys[done..].iter();
             while batch.out.len_since(start) <= longest
                 && let Some(&key) = rest.next()
