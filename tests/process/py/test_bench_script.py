@@ -140,6 +140,10 @@ class Runs(unittest.TestCase):
         _, told = self.script("expiry", "--keys", 2000, "--span", 100, "--rounds", 1, "--seconds", 0.1)
         self.assertEqual([0 <= row[3] < 1000 for row in told["tables"][0]["rows"]], [True, True], told)
 
+    def test_overhead(self):
+        _, told = self.script("overhead", "--rounds", 1, "--seconds", 0.2, "--visits", 20)
+        self.assertEqual([row[2] > 0 for row in told["tables"][0]["rows"]], [True] * 3, told)
+
     def test_memory(self):
         words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--refills", 1, "--rounds", 2, "--settle", 0.1, "--give-back", 0.1]
         _, told = self.script("memory", *words, "--collections", "100 UUIDs", "--collection-mib", 1)
