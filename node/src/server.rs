@@ -224,7 +224,7 @@ async fn live(
     drop(acceptors);
     if stop != Stop::GivenUp {
         // Who dials now is refused, and goes elsewhere.
-        entrances.clear();
+        entrances.drain(..).for_each(|entrance| entrance.acceptor.close());
     }
     let mut outcome = match stop {
         Stop::Asked => {

@@ -7,7 +7,7 @@
 #[cfg(not(feature = "sim"))]
 mod system {
     use std::io;
-    use std::net::SocketAddr;
+    use std::net::{Shutdown, SocketAddr};
     use std::os::fd::{AsFd, BorrowedFd};
     use std::time::Duration;
 
@@ -49,13 +49,19 @@ mod system {
             Ok(Self { socket, silence })
         }
 
+        /// Refuses who dials from now on, also while the thread that accepts is held up.
+        pub fn close(&self) {
+            // It fails only for one that does not listen.
+            let _ = self.socket.shutdown(Shutdown::Read);
+        }
+
         /// Has this thread's poller watch the port, for as long as the result lives.
         ///
         /// # Errors
         /// When the system has no room for that.
         #[expect(unsafe_code, reason = "tokio has no safe face for it")]
         pub fn incoming(&self) -> io::Result<Incoming<'_>> {
-            // SAFETY: a borrowed descriptor stays open, and the same.
+            // SAFETY: the descriptor has to stay open while it is watched, and the result borrows it.
             let watched =
                 unsafe { AsyncFd::register_with_interest(self.socket.as_fd(), Interest::READABLE) }?;
             Ok(Incoming { acceptor: self, watched })
@@ -102,6 +108,21 @@ mod system {
     mod tests {
         use super::*;
 
+        async fn open(silence: Duration) -> (Acceptor, SocketAddr) {
+            let acceptor = Acceptor::open(SocketAddr::from(([127, 0, 0, 1], 0)), silence).await.unwrap();
+            let address = acceptor.socket.local_addr().unwrap().as_socket().unwrap();
+            (acceptor, address)
+        }
+
+        #[tokio::test]
+        async fn a_closed_port_listens_no_more_though_somebody_still_has_it() {
+            let (acceptor, address) = open(Duration::ZERO).await;
+            let _watched = acceptor.incoming().unwrap();
+            DetachedStream::connect(address).unwrap();
+            acceptor.close();
+            assert!(!acceptor.socket.is_listener().unwrap());
+        }
+
         #[tokio::test]
         async fn a_connection_has_the_silence_that_is_asked_for_whatever_its_port_has() {
             let silences = [
@@ -112,9 +133,7 @@ mod system {
                 (u64::MAX, Some(32_767)),
             ];
             for (of_port_ms, _) in silences {
-                let any = SocketAddr::from(([127, 0, 0, 1], 0));
-                let acceptor = Acceptor::open(any, Duration::from_millis(of_port_ms)).await.unwrap();
-                let address = acceptor.socket.local_addr().unwrap().as_socket().unwrap();
+                let (acceptor, address) = open(Duration::from_millis(of_port_ms)).await;
                 for (wanted_ms, seconds) in silences {
                     // It comes before anybody watches the port.
                     let client = DetachedStream::connect(address).unwrap();
@@ -150,6 +169,9 @@ mod system {
         pub async fn open(address: SocketAddr, _: Duration) -> io::Result<Self> {
             TcpListener::bind(address).await.map(Self)
         }
+
+        /// Nothing: no thread is held up here, so it is about to be dropped.
+        pub fn close(&self) {}
 
         /// Itself: there are no pollers.
         ///

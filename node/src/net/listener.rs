@@ -26,6 +26,9 @@ use crate::node::Node;
 
 /// Pause after the system refused to accept (out of descriptors): long enough not to spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Connections that are taken before others get the thread: a storm of them takes little from those who are there. Valkey's
+/// default of `max-new-connections-per-cycle`.
+const ACCEPTS_MAX: usize = 10;
 
 /// A port for clients.
 #[derive(Clone)]
@@ -60,8 +63,11 @@ impl Entrance {
     async fn take_all_in(&self, node: &Arc<Node>) -> io::Result<Infallible> {
         let incoming = self.acceptor.incoming()?;
         loop {
-            let (stream, address) = incoming.next(|| node.config().network.tcp_keepalive).await?;
-            self.take_in(node, stream, address).await;
+            for _ in 0..ACCEPTS_MAX {
+                let (stream, address) = incoming.next(|| node.config().network.tcp_keepalive).await?;
+                self.take_in(node, stream, address).await;
+            }
+            tokio::task::yield_now().await;
         }
     }
 
