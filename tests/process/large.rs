@@ -151,6 +151,30 @@ fn a_command_with_very_many_keys_is_one_to_its_client() {
 }
 
 #[test]
+fn an_mget_of_kilobytes_has_its_values_in_order_wherever_its_rows_end() {
+    for nodes in [1, 3] {
+        let cluster = Cluster::start(nodes);
+        let mut client = cluster.client(0);
+        let value = |number: usize| "v".repeat([6900, 6000, 6500, 20, 6800, 5000, 6700][number % 7] + number);
+        let keys: Vec<String> = (0..90).map(|number| format!("page:{number}")).collect();
+        let mut values = Vec::new();
+        for (number, key) in keys.iter().enumerate() {
+            let (write, found) = match number % 31 {
+                9 => (format!("DEL {key}"), Reply::Null),
+                28 => (format!("RPUSH {key} item"), Reply::Null),
+                _ => (format!("SET {key} {}", value(number)), value(number).as_str().into()),
+            };
+            assert!(client.call(&write).expect("a write").error().is_none());
+            values.push(found);
+        }
+        assert!(
+            client.call(&format!("MGET {}", keys.join(" "))).expect("MGET").items() == values,
+            "{nodes} nodes"
+        );
+    }
+}
+
+#[test]
 fn an_mget_of_megabytes_has_its_values_in_order_and_is_not_overtaken() {
     let _alone = alone();
     let cluster = Cluster::start(3);

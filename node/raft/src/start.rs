@@ -177,7 +177,7 @@ async fn put_together(
     ))
 }
 
-/// Ends with the runtime, or when Raft does.
+/// Ends with the runtime, or when Raft does; `Consensus::ended` waits for `leader` to be dropped then.
 async fn follow_leader(mut metrics: watch::Receiver<Metrics>, leader: watch::Sender<Option<NodeId>>) {
     loop {
         let (now, failed) = {

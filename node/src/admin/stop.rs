@@ -38,7 +38,11 @@ pub enum Risk {
 /// The nodes that are up and not among `nodes`.
 #[must_use]
 pub fn staying(view: &View, nodes: &[NodeId]) -> Vec<NodeId> {
-    view.map.nodes.keys().copied().filter(|id| view.map.is_up(*id) && !nodes.contains(id)).collect()
+    view.map.nodes.keys().copied().filter(|id| stays(view, nodes, id)).collect()
+}
+
+fn stays(view: &View, nodes: &[NodeId], id: &NodeId) -> bool {
+    !nodes.contains(id) && view.map.is_up(*id)
 }
 
 /// What speaks against stopping all of `nodes` at the same time; nothing: they may be stopped.
@@ -48,7 +52,7 @@ pub fn staying(view: &View, nodes: &[NodeId]) -> Vec<NodeId> {
 #[must_use]
 pub fn risks(view: &View, electorates: &[BTreeSet<NodeId>], nodes: &[NodeId], is_present: bool) -> Vec<Risk> {
     let is_up = |id: &NodeId| view.map.is_up(*id);
-    let stays = |id: &NodeId| !nodes.contains(id) && is_up(id);
+    let stays = |id: &NodeId| stays(view, nodes, id);
     let mut risks = Vec::new();
     if !is_present {
         risks.push(Risk::CannotTell);

@@ -26,7 +26,7 @@ use korum_raft::ProposeError;
 
 /// How often a leader judges without being asked to: a small part of a lease.
 const LOOK: Duration = Duration::from_millis(20);
-/// The same while there is nobody to be judged.
+/// The same while there is nobody to be judged: well below what `liveness` takes for a stall.
 const LOOK_ALONE: Duration = Duration::from_millis(100);
 /// How often leadership is confirmed: a part of the confirm window that leaves time for a slow round trip.
 const CONFIRM: Duration = Duration::from_millis(50);

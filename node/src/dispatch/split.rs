@@ -102,9 +102,9 @@ impl Whole<'_> {
             let (mut done, mut is_full) = (0, true);
             // Behind a row that has ended for its bytes comes another: the general way copies each value twice.
             while is_full && done < keys.len() && !has_copied_much(batch) {
-                let full = batch.out.len() + ROW_BYTES;
+                let start = batch.out.len();
                 done += self.run_row(batch, &keys[done..]);
-                is_full = batch.out.len() >= full;
+                is_full = is_row_full(batch, start);
             }
             let mut rest = keys[done..].iter();
             while batch.out.len_since(start) <= longest
@@ -135,7 +135,7 @@ impl Whole<'_> {
         if !may_run || batch.is_given_up() {
             return 0;
         }
-        let (mut count, mut done, full) = (0, keys.len(), batch.out.len() + ROW_BYTES);
+        let (mut count, mut done, start) = (0, keys.len(), batch.out.len());
         for (at, &key) in keys.iter().enumerate() {
             if !self.is_here(key) {
                 self.postpone(batch, key);
@@ -146,7 +146,7 @@ impl Whole<'_> {
                 key: presumed(self.caller.database, &self.args[key.at], &mut spare),
                 position: places[count].1,
             };
-            let has_run = row.partition(count).filter(|_| batch.out.len() < full).is_some_and(|held| {
+            let has_run = row.partition(count).filter(|_| !is_row_full(batch, start)).is_some_and(|held| {
                 if is_write {
                     batch.set(self.node, held, key.partition, place, &self.args[key.at + 1], None)
                 } else {
@@ -295,6 +295,11 @@ impl Whole<'_> {
         };
         keys.iter().filter(|key| self.is_here(**key)).map(place).collect()
     }
+}
+
+/// Has a row copied enough, whose replies begin behind so many bytes?
+fn is_row_full(batch: &Batch, start: usize) -> bool {
+    batch.out.len() >= start + ROW_BYTES
 }
 
 impl Batch {

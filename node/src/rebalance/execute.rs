@@ -29,9 +29,9 @@ use crate::store::{Partition, Role};
 use korum_raft::ProposeError;
 
 /// Longest pause between two looks, well below `silence::OWN_SILENCE`; changes wake the loop at once. A look
-/// is at all partitions if none was for so long.
+/// is at all partitions if none was for so long, unless it is [`CALM`].
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// When nothing has been to do for so long, and the map has stayed, a look is at all partitions only so often: it takes the
+/// When no copy has been missing or behind for so long, and the map has stayed, a look is at all partitions only so often: it takes the
 /// lock of each from the workers' caches.
 const CALM: Duration = Duration::from_secs(2);
 /// As [`LOOK_AGAIN`], while copies are under way, or a peer owes acknowledgements: each partition that is written then waits for
@@ -77,7 +77,7 @@ struct Rebalancer {
     /// When all partitions were looked at, and in which membership epoch.
     looked_at_all: Tick,
     membership_epoch: Epoch,
-    /// When there was last something to do, or a new map.
+    /// When a copy was last missing or behind, or the map new.
     stirred: Tick,
 }
 
@@ -146,7 +146,7 @@ impl Rebalancer {
         let is_urgent = self.node.links().take_behind()
             || !stalled.is_empty()
             || self.membership_epoch != view.map.membership_epoch;
-        if is_urgent || self.planned != view.map.epoch || !self.missing.is_empty() || !self.busy.is_empty() {
+        if is_urgent || self.planned != view.map.epoch || !self.missing.is_empty() {
             self.stirred = now;
         }
         self.plan(&view);

@@ -369,3 +369,18 @@ async fn a_node_with_an_old_copy_of_its_directory_is_left_out_and_harms_nobody()
     let old = third.views().borrow().clone().unwrap();
     assert!(!old.map.settings.contains_key("b"), "it is told nothing that would make it look sound");
 }
+
+#[tokio::test]
+async fn the_end_of_raft_is_told_and_an_election_is_none() {
+    let (net, home) = (Arc::new(Net::default()), TempDir::new().unwrap());
+    let node = start(&net, home.path(), 1).await;
+    let mut ended = std::pin::pin!(node.ended());
+    tokio::select! {
+        biased;
+        why = &mut ended => panic!("it runs, and says: {why}"),
+        created = node.create(address_of(NodeId(1)), creation(1)) => created.expect("a cluster"),
+    };
+    // As by a failure: its thread and its handles live on.
+    node.raft.shutdown().await.expect("it stops");
+    assert!(timeout(SOON, ended).await.expect("it is told").contains("stopped"));
+}

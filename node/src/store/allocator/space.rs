@@ -145,7 +145,7 @@ pub fn keep_within(bytes: u64) {
     keep_below_ceiling(lock());
 }
 
-/// Beside what is always kept, up to so many bytes of what was taken lately stay until the second call behind that. Buffers
+/// Beside what is always kept, up to so many bytes of what was taken lately stay until this is called twice more. Buffers
 /// of long requests and replies are wanted again at once, and a fresh page takes longer than sending what is in it.
 pub fn let_linger(bytes: u64) {
     let _extents = lock();
@@ -186,6 +186,7 @@ fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
         let usual = usual(taken);
         let room = (CEILING.load(Relaxed) / UNIT_BYTES).saturating_sub(taken);
         let peak = PEAKS[0].load(Relaxed).max(PEAKS[1].load(Relaxed)) / UNIT_BYTES;
+        // Half of the room stays free: at the ceiling writes are slowed down.
         let lingering =
             peak.saturating_sub(taken).min(LINGERING_MAX.load(Relaxed) / UNIT_BYTES).min(room / 2);
         let (kept, is_pressing) = (room.clamp(taken / KEPT_PART_PRESSING, usual + lingering), room < usual);

@@ -133,6 +133,8 @@ fn what_lingers_is_bounded_and_goes() {
     lingering_behind(40);
     keep_within(0);
     space::assert_unused();
+    keep_within(u64::MAX);
+    let_linger(0);
 }
 
 fn space_piece(bytes: usize) -> Piece {

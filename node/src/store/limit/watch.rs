@@ -43,7 +43,7 @@ const HELD_PART: u64 = 8;
 const TIDY_PART: u64 = 32;
 /// What is resident beside long allocations is taken to fall by this part of the limit at most, from look to look.
 const FALL_PART: u64 = 256;
-/// What was freed of long allocations stays resident until the second count behind that: this part of the limit at most,
+/// What was freed of long allocations stays resident for one or two looks that count: this part of the limit at most,
 const LINGERING_PART: u64 = 32;
 /// and so many bytes.
 const LINGERING_BYTES_MAX: u64 = 64 << 20;
@@ -185,7 +185,7 @@ impl Watch {
         node.limit.peak.fetch_max(node.used_memory(), Relaxed);
     }
 
-    /// So many bytes are resident beside buffers. Room that data has left is no loss while that keeps to the limit.
+    /// So many bytes are resident beside buffers and what lingers. Room that data has left is no loss while that keeps to the limit.
     fn learn(&mut self, node: &Node, resident: u64, data: u64) {
         let (overhead, vacant) = (&node.limit.overhead, self.vacancy.look(resident, data));
         let is_within = resident + overhead.reserved(data, self.limit) <= self.limit + tolerance(self.limit);
