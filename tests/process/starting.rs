@@ -31,13 +31,17 @@ fn start(dir: &Path, settings: &[(&str, u16)]) -> Started {
 }
 
 fn start_logging_to(log: Stdio, dir: &Path, settings: &[(&str, u16)]) -> Started {
+    Started(command(dir, settings).stderr(log).spawn().expect("korum-node starts"))
+}
+
+fn command(dir: &Path, settings: &[(&str, u16)]) -> Command {
     let mut command = Command::new(binary::node());
     command.args(["--bind", "127.0.0.1", "--dir"]).arg(dir).stdin(Stdio::null()).stdout(Stdio::null());
     for name in ["--port", "--cluster-port", "--peer-port", "--http-port"] {
         let given = settings.iter().find(|(given, _)| *given == name).map(|(_, port)| *port);
         command.args([name, &given.unwrap_or_else(ports::free).to_string()]);
     }
-    Started(command.stderr(log).spawn().expect("korum-node starts"))
+    command
 }
 
 /// What a node says when it ends because it cannot start with these settings; all others are good.
@@ -111,6 +115,23 @@ fn a_password_that_strangers_get_round_is_refused() {
     command.args(["--bind", "0.0.0.0", "--requirepass", "secret", "--dir"]).arg(directory.path());
     let node = Started(command.stderr(Stdio::piped()).spawn().expect("korum-node starts"));
     assert_has(&refusal_of(node), &["requirepass would protect nothing", "--secret-file", "--tls-cluster"]);
+}
+
+#[test]
+fn all_addresses_of_ipv6_stand_beside_one_of_ipv4() {
+    if std::net::TcpListener::bind("[::1]:0").is_err() {
+        return println!("this machine has no IPv6");
+    }
+    let (directory, port, http) = (tempfile::tempdir().expect("a directory"), ports::free(), ports::free());
+    let mut command = command(directory.path(), &[("--port", port), ("--http-port", http)]);
+    let _node =
+        Started(command.args(["--bind", "::"]).stderr(Stdio::null()).spawn().expect("korum-node starts"));
+    wait::until("it serves", ENDS, || serves(port));
+    for port in [port, http] {
+        let answers =
+            ["127.0.0.1", "::1", "127.0.0.2"].map(|host| std::net::TcpStream::connect((host, port)).is_ok());
+        assert_eq!(answers, [true, true, false]);
+    }
 }
 
 #[test]

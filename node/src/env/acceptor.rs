@@ -35,13 +35,16 @@ mod system {
     }
 
     impl Acceptor {
-        /// Listens, with a [backlog](BACKLOG).
+        /// Listens, with a [backlog](BACKLOG). `::` takes IPv4 too, as far as the system has it so, unless that `is_apart`.
         ///
         /// # Errors
         /// When the port is taken, or not allowed.
-        pub async fn open(address: SocketAddr, silence: Duration) -> io::Result<Self> {
+        pub async fn open(address: SocketAddr, is_apart: bool, silence: Duration) -> io::Result<Self> {
             let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
             socket.set_reuse_address(true)?;
+            if is_apart && address.is_ipv6() {
+                socket.set_only_v6(true)?;
+            }
             socket.set_tcp_nodelay(true)?;
             keep_alive(&socket, silence);
             socket.bind(&address.into())?;
@@ -109,7 +112,8 @@ mod system {
         use super::*;
 
         async fn open(silence: Duration) -> (Acceptor, SocketAddr) {
-            let acceptor = Acceptor::open(SocketAddr::from(([127, 0, 0, 1], 0)), silence).await.unwrap();
+            let acceptor =
+                Acceptor::open(SocketAddr::from(([127, 0, 0, 1], 0)), false, silence).await.unwrap();
             let address = acceptor.socket.local_addr().unwrap().as_socket().unwrap();
             (acceptor, address)
         }
@@ -166,7 +170,7 @@ mod system {
         ///
         /// # Errors
         /// When the port is taken.
-        pub async fn open(address: SocketAddr, _: Duration) -> io::Result<Self> {
+        pub async fn open(address: SocketAddr, _: bool, _: Duration) -> io::Result<Self> {
             TcpListener::bind(address).await.map(Self)
         }
 

@@ -5,6 +5,7 @@
 //! Not here: what is answered (`admin::web`).
 
 use std::convert::Infallible;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,8 @@ use tokio::task::JoinSet;
 use super::socket::Socket;
 use super::tls::Tls;
 use crate::admin::web::{self, Answer, Kept, Question};
-use crate::env::transport::{TcpListener, TcpStream};
+use crate::env::acceptor::Acceptor;
+use crate::env::transport::TcpStream;
 use crate::node::Node;
 
 /// Most connections at a time; others wait in the system's queue. A browser opens six, a scraper one.
@@ -66,11 +68,16 @@ impl Door {
     }
 
     /// Accepts until it is dropped, and with it all connections end. With `tls` all of them speak it.
-    pub async fn accept(self: Arc<Self>, listener: TcpListener, tls: Option<Arc<Tls>>) {
+    pub async fn accept(self: Arc<Self>, acceptor: Acceptor, tls: Option<Arc<Tls>>) {
         let mut connections = JoinSet::new();
         loop {
             let Ok(place) = Arc::clone(&self.places).acquire_owned().await else { return };
-            match listener.accept().await {
+            let next = async {
+                // None lives long enough for a probe.
+                let (stream, address) = acceptor.incoming()?.next(|| Duration::ZERO).await?;
+                io::Result::Ok((TcpStream::from_std(stream)?, address))
+            };
+            match next.await {
                 Ok((stream, address)) => {
                     let (door, tls) = (Arc::clone(&self), tls.clone());
                     connections.spawn(async move {

@@ -4,9 +4,9 @@
 //! Not here: accepting connections (`listener`, `http`, `peer`).
 
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
-use std::time::Duration;
+use std::net::{IpAddr, SocketAddr};
 
+use crate::config::Network;
 use crate::env::acceptor::Acceptor;
 use crate::env::transport::{TcpListener, listen};
 
@@ -43,15 +43,21 @@ pub async fn open(address: String, setting: &'static str) -> Result<TcpListener,
     listen(&address).await.map_err(|source| PortError { address, setting, source })
 }
 
-/// The same for clients, with the `tcp-keepalive` that most of them will have.
+/// The same for clients, on each address of `bind`, with the `tcp-keepalive` that most of them will have. Beside an address
+/// of IPv4, `::` stands for those of IPv6 alone. Port 0 is off.
 ///
 /// # Errors
 /// As [`open`].
 pub async fn open_to_clients(
-    address: SocketAddr,
+    network: &Network,
+    number: u16,
     setting: &'static str,
-    silence: Duration,
-) -> Result<Acceptor, PortError> {
-    let refused = |source| PortError { address: address.to_string(), setting, source };
-    Acceptor::open(address, silence).await.map_err(refused)
+) -> Result<Vec<Acceptor>, PortError> {
+    let (is_apart, mut acceptors) = (network.bind.iter().any(IpAddr::is_ipv4), Vec::new());
+    for &ip in network.bind.iter().filter(|_| number != 0) {
+        let address = SocketAddr::new(ip, number);
+        let refused = |source| PortError { address: address.to_string(), setting, source };
+        acceptors.push(Acceptor::open(address, is_apart, network.tcp_keepalive).await.map_err(refused)?);
+    }
+    Ok(acceptors)
 }

@@ -63,10 +63,9 @@ pub(super) async fn open_door(
     tls: Option<&Arc<Tls>>,
 ) -> Result<JoinSet<()>, ServerError> {
     let (network, mut acceptors) = (&config.network, JoinSet::new());
-    for &ip in network.bind.iter().filter(|_| network.http_port != 0) {
-        let listener = port::open(SocketAddr::new(ip, network.http_port).to_string(), "http-port").await?;
+    for acceptor in port::open_to_clients(network, network.http_port, "http-port").await? {
         let tls = tls.filter(|_| config.tls.http).cloned();
-        acceptors.spawn(Arc::clone(door).accept(listener, tls));
+        acceptors.spawn(Arc::clone(door).accept(acceptor, tls));
     }
     Ok(acceptors)
 }
@@ -80,10 +79,8 @@ pub(super) async fn listen(config: &Config, tls: Option<&Arc<Tls>>) -> Result<Ve
         (config.tls.cluster_port, PortKind::Cluster, tls, "tls-cluster-port"),
     ];
     let mut entrances = Vec::new();
-    for (number, port, tls, setting) in ports.into_iter().filter(|(number, ..)| *number != 0) {
-        for &ip in &network.bind {
-            let acceptor =
-                port::open_to_clients(SocketAddr::new(ip, number), setting, network.tcp_keepalive).await?;
+    for (number, port, tls, setting) in ports {
+        for acceptor in port::open_to_clients(network, number, setting).await? {
             entrances.push(Entrance { acceptor: Arc::new(acceptor), port, tls: tls.cloned() });
         }
     }
