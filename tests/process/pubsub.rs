@@ -50,6 +50,111 @@ fn publish(port: u16, publisher: usize) -> Vec<i64> {
     counts
 }
 
+/// Reads confirmations that name these channels in this order, and count on from `before` by `step`.
+fn assert_confirmed(connection: &mut Connection, word: &str, names: &[String], before: usize, step: i64) {
+    for (name, number) in names.iter().zip(1..) {
+        let reply = connection.reply().expect("a confirmation");
+        let [kind, channel, count] = reply.items() else { panic!("{reply:?}") };
+        let found = (kind.text(), channel.text(), count.integer());
+        assert_eq!(found, (word.to_owned(), name.clone(), Some(before as i64 + number * step)));
+    }
+}
+
+/// In their order.
+fn channels(count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("user:{number:06}")).collect()
+}
+
+#[test]
+fn thousands_of_subscriptions_in_a_pipeline_are_answered_as_a_few_are() {
+    let cluster = Cluster::start(2);
+    // Steps are of 1024: one ends with the names, and one behind them.
+    let (names, mut client, mut other) = (channels(5 * 1024), cluster.client(0), cluster.client(1));
+    let (front, back) = names.split_at(2 * 1024 + 1);
+    let all = format!("SUBSCRIBE {}", names.join(" "));
+    client.send(&[request("PSUBSCRIBE none*"), request(&all), request("PING")].concat()).expect("sent");
+    client.reply().expect("the pattern");
+    assert_confirmed(&mut client, "subscribe", &names, 1, 1);
+    assert_eq!(client.reply().expect("PING").items()[0].text(), "pong");
+
+    let _both = listener(cluster.nodes[1].client, "SUBSCRIBE user:000007");
+    assert_eq!(
+        Vec::from_iter(ask(&mut other, "PUBSUB CHANNELS user:*").items().iter().map(Reply::text)),
+        names
+    );
+
+    let some = format!("UNSUBSCRIBE {}", front.join(" "));
+    client.send(&[&some, "UNSUBSCRIBE", "PING"].map(request).concat()).expect("sent");
+    assert_confirmed(&mut client, "unsubscribe", front, 1 + names.len(), -1);
+    assert_confirmed(&mut client, "unsubscribe", back, 1 + back.len(), -1);
+    assert_eq!(client.reply().expect("PING").items()[0].text(), "pong");
+
+    client
+        .send(&[&all, "RESET", "PUBSUB NUMPAT", "PUBSUB CHANNELS user:*"].map(request).concat())
+        .expect("sent");
+    assert_confirmed(&mut client, "subscribe", &names, 1, 1);
+    assert_eq!(client.reply().expect("RESET").text(), "RESET");
+    assert_eq!(client.reply().expect("NUMPAT"), Reply::Integer(0));
+    assert_eq!(client.reply().expect("CHANNELS").items().len(), 1);
+}
+
+/// Asks until the first and the last of these channels have so many listeners. False if they never had different numbers,
+/// which a single worker tells only between two steps.
+fn is_met_half_way(asker: &mut Connection, names: &[String], until: i64) -> bool {
+    let words = format!("PUBSUB NUMSUB {} {}", names[0], names[names.len() - 1]);
+    let (mut has_met, end) = (false, Instant::now() + PATIENCE);
+    loop {
+        let reply = ask(asker, &words);
+        let counts = [1, 3].map(|at| reply.items()[at].integer());
+        if counts == [Some(until); 2] {
+            return has_met;
+        }
+        has_met |= counts[0] != counts[1];
+        assert!(Instant::now() < end, "{counts:?}");
+    }
+}
+
+#[test]
+fn others_are_served_while_very_many_subscriptions_begin_and_end() {
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let (names, mut other) = (channels(50_000), cluster.client(0));
+    for ending in [Some("UNSUBSCRIBE"), Some("RESET"), None] {
+        // This thread may be without a processor for a whole round.
+        wait::so("another client is answered in between", || {
+            let mut client = cluster.client(0);
+            client.send(&request(&format!("SUBSCRIBE {}", names.join(" ")))).expect("sent");
+            let is_met = is_met_half_way(&mut other, &names, 1);
+            assert_confirmed(&mut client, "subscribe", &names, 0, 1);
+            let _open = ending.map(|words| client.send(&request(words)).map(|()| client).expect("sent"));
+            is_met_half_way(&mut other, &names, 0) && is_met
+        });
+    }
+    wait::so("the closed ones are gone", || ask(&mut other, "CLIENT LIST").text().lines().count() == 1);
+}
+
+#[test]
+fn what_is_published_while_very_many_subscriptions_end_comes_before_their_confirmations() {
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let (names, mut client, mut publisher) = (channels(50_000), cluster.client(0), cluster.client(0));
+    wait::so("a message is published in between", || {
+        client.send(&request(&format!("SUBSCRIBE {}", names.join(" ")))).expect("sent");
+        assert_confirmed(&mut client, "subscribe", &names, 0, 1);
+        client.send(&["UNSUBSCRIBE", "PING"].map(request).concat()).expect("sent");
+        let (first, end) = (format!("PUBSUB NUMSUB {}", names[0]), Instant::now() + PATIENCE);
+        while ask(&mut publisher, &first).items()[1] != Reply::Integer(0) {
+            assert!(Instant::now() < end, "it still listens");
+        }
+        let is_received =
+            ask(&mut publisher, &format!("PUBLISH {} news", names[names.len() - 1])) == Reply::Integer(1);
+        if is_received {
+            assert_eq!(client.reply().expect("a message").items()[0].text(), "message");
+        }
+        assert_confirmed(&mut client, "unsubscribe", &names, names.len(), -1);
+        assert_eq!(client.reply().expect("PING").text(), "PONG");
+        is_received
+    });
+}
+
 #[test]
 fn messages_of_a_transaction_keep_their_order_and_their_places_in_the_reply() {
     let cluster = Cluster::start(2);

@@ -72,6 +72,10 @@ pub fn korum(
         "weight" => weight(args, view),
         "set" => set(args),
         "compact" => Ok(MapChange::Compact),
+        "plan" => match question(args, view) {
+            Ok(question) => return Outcome::Forecast(question),
+            Err(text) => Err(text),
+        },
         "reform-quorum" => {
             if args.get(2).is_some_and(|word| word.eq_ignore_ascii_case(REFORM_WORD)) {
                 return Outcome::Reform;
@@ -121,10 +125,6 @@ fn answer(
             Some("json") => reply.bulk(explain::json(view, &args[2], state.me).as_bytes()),
             Some(_) => reply.error(SYNTAX),
         },
-        "plan" => match plan(args, view) {
-            Ok(text) => reply.lines(&text),
-            Err(text) => reply.error(&text),
-        },
         "peer" => reply.bulk(state.peer_address.as_bytes()),
         "help" => subcommand::help("KORUM", HELP, reply),
         _ => subcommand::unknown("KORUM", args, reply),
@@ -156,8 +156,17 @@ fn map(args: Args<'_>, view: &View, with_tls: bool, reply: &mut ReplyWriter<'_>)
     reply.bulk(&bytes);
 }
 
-fn plan(args: Args<'_>, view: &View) -> Result<String, String> {
-    let question = match lower(&args[2]).as_str() {
+/// The answer to `KORUM PLAN …`.
+///
+/// # Errors
+/// The text of the error reply, if the map would refuse that change.
+pub fn plan(view: &View, question: &Question) -> Result<String, String> {
+    let told = forecast(view, question).map_err(|refusal| format!("ERR {refusal}"))?;
+    Ok(words::text(view, &told))
+}
+
+fn question(args: Args<'_>, view: &View) -> Result<Question, String> {
+    Ok(match lower(&args[2]).as_str() {
         "add" => added(args.tail(3))?,
         "weight" if args.len() == 5 => Question::Change(vec![weight(args.tail(1), view)?]),
         "replication" if args.len() == 4 => {
@@ -171,9 +180,7 @@ fn plan(args: Args<'_>, view: &View) -> Result<String, String> {
             return Err("ERR name the nodes to remove: KORUM PLAN REMOVE <node> [<node> ...]".to_owned());
         }
         _ => return Err(SYNTAX.to_owned()),
-    };
-    let told = forecast(view, &question).map_err(|refusal| format!("ERR {refusal}"))?;
-    Ok(words::text(view, &told))
+    })
 }
 
 fn added(options: Args<'_>) -> Result<Question, String> {
@@ -368,12 +375,16 @@ mod tests {
         assert!(ask("status json", Resp2).contains("\r\n{\"version\":"));
         assert_eq!(ask("status xml", Resp2), "-ERR syntax error\r\n");
         assert!(ask("explain user:1", Resp2).contains("+key        user:1\r\n"));
-        assert!(ask("plan add", Resp2).contains("(nothing was changed)"));
-        assert!(ask("plan add count 2 zone b weight 2", Resp2).contains("(new)"));
-        assert!(ask("plan weight 127.0.0.1:7002 3", Resp2).contains("(nothing was changed)"));
-        assert!(ask("plan replication 1", Resp2).contains("moves      0 of 64 copies"));
+        let planned = |line: &str| match run(line, &view, Resp2) {
+            (_, Outcome::Forecast(question)) => plan(&view, &question).unwrap(),
+            other => panic!("{other:?}"),
+        };
+        assert!(planned("plan add").contains("(nothing was changed)"));
+        assert!(planned("plan add count 2 zone b weight 2").contains("(new)"));
+        assert!(planned("plan weight 127.0.0.1:7002 3").contains("(nothing was changed)"));
+        assert!(planned("plan replication 1").contains("moves      0 of 64 copies"));
         assert!(ask("explain user:1 json", Resp2).contains("{\"key\":\"user:1\""));
-        assert!(ask("plan remove 127.0.0.1:7002", Resp2).contains("receives"));
+        assert!(planned("plan remove 127.0.0.1:7002").contains("receives"));
         assert_eq!(ask("plan add count 65", Resp2), "-ERR count must be a number from 1 to 64\r\n");
         assert!(ask("plan remove", Resp2).starts_with("-ERR name the nodes"));
         assert_eq!(ask("peer", Resp2), "$15\r\n127.0.0.1:27001\r\n");

@@ -3,6 +3,7 @@
 //! For: keeping parsing and answering apart from acting: the caller proposes, joins and walks.
 
 use korum_protocol::map::MapChange;
+use korum_protocol::map::forecast::Question;
 
 use crate::config::HostPort;
 
@@ -14,6 +15,8 @@ pub enum Outcome {
     Replied,
     /// Propose this change; answer `+OK` once it is applied, or why it was refused. No reply is written yet.
     Propose(MapChange),
+    /// Work out what this would move, which may take a tenth of a second. No reply is written yet.
+    Forecast(Question),
     /// Re-form the quorum from this node and those that answer. No reply is written yet.
     Reform,
     /// Tell how many keys this node serves in a slot. No reply is written yet.

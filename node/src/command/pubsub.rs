@@ -52,43 +52,65 @@ pub fn subscription(id: CommandId) -> Option<(Topic, bool)> {
     }
 }
 
-/// `SUBSCRIBE name …` and its kin: one confirmation for each name.
+/// `SUBSCRIBE name …` and its kin.
 pub fn subscribe(args: Args<'_>, topic: Topic, hub: &Hub, me: &Arc<Client>, reply: &mut ReplyWriter<'_>) {
+    begin(args.tail(1).iter(), topic, hub, me, reply);
+}
+
+/// `UNSUBSCRIBE [name …]` and its kin. Without names it is for each subscription of the kind, and confirms at least once.
+pub fn unsubscribe(args: Args<'_>, topic: Topic, hub: &Hub, me: &Client, reply: &mut ReplyWriter<'_>) {
+    if args.len() > 1 {
+        return end(args.tail(1).iter(), topic, hub, me, reply);
+    }
+    let names = hub.names(me, topic, usize::MAX);
+    if names.is_empty() {
+        confirm(word_of_end(topic), topic, None, me.subscriptions(), reply);
+    }
+    end(names, topic, hub, me, reply);
+}
+
+/// Begins subscriptions, and confirms each. False if an error has cut that short.
+pub fn begin(
+    names: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    topic: Topic,
+    hub: &Hub,
+    me: &Arc<Client>,
+    reply: &mut ReplyWriter<'_>,
+) -> bool {
     let word = match topic {
         Topic::Channel => "subscribe",
         Topic::Pattern => "psubscribe",
         Topic::Shard => "ssubscribe",
     };
-    for name in args.tail(1).iter() {
-        match hub.subscribe(me, topic, name) {
-            Ok(counts) => confirm(word, topic, Some(name), counts, reply),
-            Err(_) => return reply.error(FULL),
-        }
+    for name in names {
+        let Ok(counts) = hub.subscribe(me, topic, name.as_ref()) else {
+            reply.error(FULL);
+            return false;
+        };
+        confirm(word, topic, Some(name.as_ref()), counts, reply);
+    }
+    true
+}
+
+/// Ends subscriptions, and confirms each, also one that was none.
+pub fn end(
+    names: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    topic: Topic,
+    hub: &Hub,
+    me: &Client,
+    reply: &mut ReplyWriter<'_>,
+) {
+    for name in names {
+        let counts = hub.unsubscribe(me, topic, name.as_ref());
+        confirm(word_of_end(topic), topic, Some(name.as_ref()), counts, reply);
     }
 }
 
-/// `UNSUBSCRIBE [name …]` and its kin: one confirmation for each name, or for each subscription of the kind, at
-/// least one.
-pub fn unsubscribe(args: Args<'_>, topic: Topic, hub: &Hub, me: &Client, reply: &mut ReplyWriter<'_>) {
-    let word = match topic {
+fn word_of_end(topic: Topic) -> &'static str {
+    match topic {
         Topic::Channel => "unsubscribe",
         Topic::Pattern => "punsubscribe",
         Topic::Shard => "sunsubscribe",
-    };
-    if args.len() > 1 {
-        for name in args.tail(1).iter() {
-            let counts = hub.unsubscribe(me, topic, name);
-            confirm(word, topic, Some(name), counts, reply);
-        }
-        return;
-    }
-    let names = hub.names(me, topic);
-    if names.is_empty() {
-        confirm(word, topic, None, hub.counts(me), reply);
-    }
-    for name in names {
-        let counts = hub.unsubscribe(me, topic, &name);
-        confirm(word, topic, Some(&name), counts, reply);
     }
 }
 
@@ -119,9 +141,7 @@ pub fn pubsub(spec: &CommandSpec, args: Args<'_>, hub: &Hub, reply: &mut ReplyWr
             if args.len() > 3 {
                 return too_many(args, reply);
             }
-            let names = hub.active(topic_of(spec.id), args.get(2));
-            reply.array(names.len());
-            names.iter().for_each(|name| reply.bulk(name));
+            hub.write_active(topic_of(spec.id), args.get(2), reply);
         }
         CommandId::PubSubNumsub | CommandId::PubSubShardnumsub => {
             reply.array(2 * args.tail(2).len());
@@ -136,19 +156,18 @@ pub fn pubsub(spec: &CommandSpec, args: Args<'_>, hub: &Hub, reply: &mut ReplyWr
     }
 }
 
-/// What several nodes have answered to the same `PUBSUB …`, in RESP2, as one reply: names once each, numbers added up.
-pub fn combined(spec: &CommandSpec, args: Args<'_>, replies: Vec<BytesMut>, reply: &mut ReplyWriter<'_>) {
-    let decoded =
-        replies.into_iter().filter_map(|mut bytes| ReplyDecoder::new().decode(&mut bytes).ok().flatten());
+/// What several nodes have answered to `PUBSUB CHANNELS` or `SHARDCHANNELS`, in RESP2, as one reply: each name once.
+pub fn united(replies: Vec<BytesMut>, reply: &mut ReplyWriter<'_>) {
+    let arrays: Vec<Reply> = decoded(replies).collect();
+    let names: BTreeSet<_> = arrays.iter().flat_map(items).filter_map(Reply::as_bytes).collect();
+    reply.array(names.len());
+    names.iter().for_each(|name| reply.bulk(name));
+}
+
+/// The same of another `PUBSUB …`: numbers added up.
+pub fn added_up(spec: &CommandSpec, args: Args<'_>, replies: Vec<BytesMut>, reply: &mut ReplyWriter<'_>) {
+    let decoded = decoded(replies);
     match spec.id {
-        CommandId::PubSubChannels | CommandId::PubSubShardchannels => {
-            let mut names = BTreeSet::new();
-            for array in decoded {
-                names.extend(items(&array).iter().filter_map(|name| name.as_bytes().cloned()));
-            }
-            reply.array(names.len());
-            names.iter().for_each(|name| reply.bulk(name));
-        }
         CommandId::PubSubNumsub | CommandId::PubSubShardnumsub => {
             let mut sums = vec![0; args.tail(2).len()];
             for array in decoded {
@@ -163,6 +182,10 @@ pub fn combined(spec: &CommandSpec, args: Args<'_>, replies: Vec<BytesMut>, repl
         }
         _ => reply.integer(decoded.filter_map(|number| number.as_integer()).sum()),
     }
+}
+
+fn decoded(replies: Vec<BytesMut>) -> impl Iterator<Item = Reply> {
+    replies.into_iter().filter_map(|mut bytes| ReplyDecoder::new().decode(&mut bytes).ok().flatten())
 }
 
 fn items(reply: &Reply) -> &[Reply] {

@@ -1,9 +1,9 @@
 //! Commands that wait for the cluster, and so are run between batches.
 //!
-//! For: proposals of operators, `KORUM SAFE-TO-STOP`, changes of users and of settings that hold for all, `SHUTDOWN`,
-//! `SWAPDB`; what goes over all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO` and `DBSIZE`, which count
-//! them everywhere, `PUBSUB` and `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and functions;
-//! `CLIENT LIST`, `KILL` and `UNBLOCK`.
+//! For: proposals of operators, `KORUM PLAN` and `SAFE-TO-STOP`, changes of users and of settings that hold for all,
+//! `SHUTDOWN`, `SWAPDB`; what goes over all keys, `FLUSHDB`, `FLUSHALL` and `KEYS`, or those of a slot; `INFO` and `DBSIZE`,
+//! which count them everywhere, `PUBSUB` and `KORUM HOTKEYS`, which ask all nodes, `DEBUG SLEEP`; changes of scripts and
+//! functions; `CLIENT LIST`, `KILL` and `UNBLOCK`.
 //! Not here: parsing them (`command`).
 
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ pub fn runs_alone(spec: &CommandSpec, args: &Args<'_>) -> bool {
         || settings::runs_alone(spec.id, args)
 }
 
-/// Does it take as long as there are keys, or clients? What else runs alone only waits for somebody.
+/// Does it take as long as there are keys, clients or partitions? What else runs alone only waits for somebody.
 #[must_use]
 pub fn is_work(spec: &CommandSpec) -> bool {
     matches!(
@@ -62,6 +62,7 @@ pub fn is_work(spec: &CommandSpec) -> bool {
             | CommandId::ClientList
             | CommandId::ClientKill
             | CommandId::ClientUnblock
+            | CommandId::KorumPlan
     )
 }
 
@@ -98,6 +99,7 @@ fn is_for_the_cluster(id: CommandId) -> bool {
             | CommandId::ClusterGetkeysinslot
             | CommandId::AclSetuser
             | CommandId::AclDeluser
+            | CommandId::KorumPlan
             | CommandId::KorumHotkeys
             | CommandId::KorumBigkeys
             | CommandId::KorumDrain
@@ -127,6 +129,7 @@ pub async fn run(
         }
         CommandId::Keys => keys::run(node, args, caller, asker, out).await,
         CommandId::ClientList => list_clients(node, args, caller, out).await,
+        _ if spec.flags.contains(Flags::PUBSUB) => publish::ask(node, spec, args, caller, out).await,
         _ => run_flat(node, spec, args, caller, asker, out.copied_mut()).await,
     }
 }
@@ -190,9 +193,6 @@ async fn run_flat(
         id if functions::runs_alone(id) => {
             return functions::run_alone(node, spec, args, caller, asker, out).await;
         }
-        _ if spec.flags.contains(Flags::PUBSUB) => {
-            return publish::ask(node, spec, args, caller, &mut reply).await;
-        }
         CommandId::ClusterMeet
         | CommandId::ClusterForget
         | CommandId::ClusterCountkeysinslot
@@ -202,6 +202,10 @@ async fn run_flat(
     match outcome {
         Outcome::Replied => {}
         Outcome::Propose(change) => propose(node, change, &mut reply).await,
+        Outcome::Forecast(question) => match aside_if(true, move || korum::plan(&view, &question)).await {
+            Ok(text) => reply.lines(&text),
+            Err(text) => reply.error(&text),
+        },
         Outcome::CountKeys { slot } => slot_keys::count(node, slot, &mut reply).await,
         Outcome::ListKeys { slot, count } => slot_keys::list(node, slot, count, &mut reply).await,
         Outcome::Reform => match node.cluster().reform().await {

@@ -3,7 +3,7 @@
 //! For: `PUBLISH` and `SPUBLISH` in a batch, handing what was published to every node that is up, `PUBSUB` for the whole
 //! cluster, and events of keys.
 //! Not here: who listens at this node (`net::pubsub`), what one node answers (`command::pubsub`), waiting for
-//! what scripts have published (`receipts`).
+//! what scripts have published (`receipts`), thousands of subscriptions at once (`subscriptions`).
 //!
 //! A message goes to every other node as the request that it came in; there it is handed to those who listen and is
 //! not sent on. Order: what one connection publishes is handed over in its order, at every node. A message never
@@ -36,7 +36,7 @@ use crate::command::pubsub;
 use crate::command::slate::Slate;
 use crate::command::unit::put_word;
 use crate::env::Tick;
-use crate::executor::worker_number;
+use crate::executor::{aside_if, worker_number};
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
 use crate::net::herald::{Place, wait_at};
 use crate::net::pubsub::{Message, Topic};
@@ -51,6 +51,8 @@ use crate::store::{Classes, Databases, Notice, Source};
 pub(super) const PEERS_WAIT: Duration = Duration::from_secs(1);
 /// Pause before a node whose connection is not open, or takes no more, is tried again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// Lists of channels of so many bytes take a millisecond to unite.
+const UNITED_BYTES_MAX: usize = 32 << 10;
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
 /// A message of a batch that other nodes have not got yet.
@@ -418,14 +420,13 @@ pub(super) async fn ask(
     spec: &'static CommandSpec,
     args: &Args<'_>,
     caller: Caller,
-    reply: &mut ReplyWriter<'_>,
+    out: &mut Rope,
 ) {
-    let hub = &node.clients.hub;
+    let (hub, version) = (&node.clients.hub, caller.version);
     let is_local = caller.port != Port::Client || spec.id == CommandId::PubSubHelp;
-    let is_too_many =
-        matches!(spec.id, CommandId::PubSubChannels | CommandId::PubSubShardchannels) && args.len() > 3;
-    if is_local || is_too_many {
-        return pubsub::pubsub(spec, *args, hub, reply);
+    let lists = matches!(spec.id, CommandId::PubSubChannels | CommandId::PubSubShardchannels);
+    if is_local || lists && args.len() > 3 {
+        return pubsub::pubsub(spec, *args, hub, &mut ReplyWriter::holding(out, version));
     }
     let mut request = Rope::new();
     encode_header(b'*', args.len(), request.copied_mut());
@@ -443,7 +444,16 @@ pub(super) async fn ask(
             replies.push(bytes);
         }
     }
-    pubsub::combined(spec, *args, replies, reply);
+    if !lists {
+        return pubsub::added_up(spec, *args, replies, &mut ReplyWriter::holding(out, version));
+    }
+    let are_many = replies.iter().map(BytesMut::len).sum::<usize>() > UNITED_BYTES_MAX;
+    let unite = move || {
+        let mut names = BytesMut::new();
+        pubsub::united(replies, &mut ReplyWriter::new(&mut names, version));
+        names.freeze()
+    };
+    out.push(aside_if(are_many, unite).await);
 }
 
 #[cfg(test)]

@@ -341,6 +341,11 @@ impl Client {
         self.set_flag(Flag::Subscribed, counts.total() > 0);
     }
 
+    /// How many that were last.
+    pub fn subscriptions(&self) -> Counts {
+        Counts(self.subscriptions.each_ref().map(|count| count.load(Relaxed)))
+    }
+
     /// Tells who gets its messages about what it keeps.
     pub fn set_redirect(&self, redirect: i64) {
         self.redirect.store(redirect, Relaxed);

@@ -10,13 +10,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 pub use super::client::{Client, Flag, Unblock, is_valid_name};
 use super::intake::Intake;
 use super::monitors::Monitors;
 use super::outbox::Limits;
-use super::pubsub::Hub;
+use super::pubsub::{Hub, STEP};
 use super::session::PortKind;
 use super::tracking::Tracker;
 use crate::env::{Clock, Tick};
@@ -99,7 +100,7 @@ pub struct Registry {
     pub intake: Intake,
 }
 
-/// A place in the registry; dropping it gives the place back.
+/// A place in the registry; dropping it gives the place back, with very many subscriptions a moment later.
 pub struct Place {
     /// The entry.
     pub client: Arc<Client>,
@@ -108,14 +109,31 @@ pub struct Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.registry.clients().remove(&self.client.id);
-        self.registry.hub.leave(&self.client);
         self.registry.tracker.end(&self.client);
         self.registry.monitors.leave(&self.client);
+        if self.client.subscriptions().total() > STEP
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let (registry, client) = (Arc::clone(&self.registry), Arc::clone(&self.client));
+            // Its memory counts as a client's until it is given back, and no other is closed for it.
+            client.hear_no_more();
+            // Nobody waits for the task: it ends by itself, or with the workers and all that it would remove.
+            runtime.spawn(async move {
+                registry.hub.thin_out(&client).await;
+                registry.remove(&client);
+            });
+        } else {
+            self.registry.remove(&self.client);
+        }
     }
 }
 
 impl Registry {
+    fn remove(&self, client: &Client) {
+        self.clients().remove(&client.id);
+        self.hub.leave(client);
+    }
+
     fn clients(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Client>>> {
         lock(&self.clients)
     }

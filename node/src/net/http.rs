@@ -71,26 +71,29 @@ impl Door {
     pub async fn accept(self: Arc<Self>, acceptor: Acceptor, tls: Option<Arc<Tls>>) {
         let mut connections = JoinSet::new();
         loop {
-            let Ok(place) = Arc::clone(&self.places).acquire_owned().await else { return };
-            let next = async {
-                // None lives long enough for a probe.
-                let (stream, address) = acceptor.incoming()?.next(|| Duration::ZERO).await?;
-                io::Result::Ok((TcpStream::from_std(stream)?, address))
-            };
-            match next.await {
-                Ok((stream, address)) => {
-                    let (door, tls) = (Arc::clone(&self), tls.clone());
-                    connections.spawn(async move {
-                        // A connection that breaks or is late is closed: nobody else is told.
-                        let _ = tokio::time::timeout(CONNECTION_WAIT, door.serve(stream, address, tls)).await;
-                        drop(place);
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection on the HTTP port");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let Err(error) = self.take_all_in(&acceptor, tls.as_ref(), &mut connections).await;
+            tracing::warn!(%error, "cannot accept a connection on the HTTP port");
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+        }
+    }
+
+    async fn take_all_in(
+        self: &Arc<Self>,
+        acceptor: &Acceptor,
+        tls: Option<&Arc<Tls>>,
+        connections: &mut JoinSet<()>,
+    ) -> io::Result<Infallible> {
+        let incoming = acceptor.incoming()?;
+        loop {
+            let place = Arc::clone(&self.places).acquire_owned().await.map_err(io::Error::other)?;
+            // None lives long enough for a probe.
+            let (stream, address) = incoming.next(|| Duration::ZERO).await?;
+            let (door, stream, tls) = (Arc::clone(self), TcpStream::from_std(stream)?, tls.cloned());
+            connections.spawn(async move {
+                // A connection that breaks or is late is closed: nobody else is told.
+                let _ = tokio::time::timeout(CONNECTION_WAIT, door.serve(stream, address, tls)).await;
+                drop(place);
+            });
             while connections.try_join_next().is_some() {}
         }
     }

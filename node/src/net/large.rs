@@ -1,7 +1,7 @@
 //! What a connection does with large requests and many messages, so that nobody else on its thread waits for them.
 //!
 //! For: room for a large request, running it in a batch of its own or in slices, and writing messages a part at a time.
-//! Not here: everything else about a connection (`connection`), how a command is cut (`dispatch::slices`).
+//! Not here: everything else about a connection (`connection`), how a command is cut (`dispatch::{slices, subscriptions}`).
 
 use std::io;
 use std::sync::Arc;
@@ -9,18 +9,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, key_positions};
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::Request;
+use korum_protocol::resp::{Args, Request};
 use korum_protocol::rope::{HELD_BYTES_MIN, Rope};
 
 use super::clients::Flag;
 use super::connection::{Connection, READ_BYTES, Refusal};
 use super::front::Write;
 use super::input::Shape;
+use super::measure::Measure;
 use super::spool::WRITE_BYTES;
 use crate::admin::stats::Counter;
+use crate::command::pubsub::subscription;
+use crate::dispatch::caller::Caller;
 use crate::dispatch::reader::{self, LENGTHY_ARGUMENTS};
 use crate::dispatch::room::longest_answer;
 use crate::dispatch::slices::Slices;
+use crate::dispatch::subscriptions;
 use crate::executor::{aside_if, worker_number};
 use crate::store::Source;
 use crate::store::limit::Scratch;
@@ -72,37 +76,26 @@ impl Connection {
     }
 
     /// Runs or queues a request that has a batch of its own: its long strings are kept without copying them, or copied
-    /// beforehand while other tasks get their turn, and one with very many keys is run in slices.
+    /// beforehand while other tasks get their turn, and one with very many keys or subscriptions is run in steps.
     pub(super) async fn run_large(&mut self, spec: &'static CommandSpec, mut source: Source) {
         let request = source.buffer().clone();
         self.node.stats.of(worker_number()).add_own(Counter::Commands, 1);
         self.place.client.touch(self.node.clock().now(), spec.full_name);
         let caller = self.session.caller(self.node.config().cluster.consistency);
-        if spec.id == CommandId::Exec {
+        let may_be_short =
+            matches!(spec.id, CommandId::Exec | CommandId::Reset) || subscription(spec.id).is_some();
+        if may_be_short && request.len() < LARGE_REQUEST_BYTES {
             // It is short, so the parser may have gone on to later requests.
             self.parser.whole(&request).expect("a request that was parsed before");
         }
         let parsed = Arc::new(self.parser.keep(request.clone()));
         let args = parsed.args();
-        let mut slices = None;
-        if !self.session.transaction.queues(spec) {
+        let (began, is_queued) = (self.node.clock().now(), self.session.transaction.queues(spec));
+        if !is_queued {
             self.announce(spec, &args, caller);
-            slices = Slices::of(spec, &args, caller);
         }
-        if let Some(mut slices) = slices {
-            let began = self.node.clock().now();
-            let mut reply = Rope::new();
-            while let Some(slice) = slices.next(&args).await {
-                self.run_slice(spec, slice).await;
-                self.output = std::mem::take(&mut self.output).with_head();
-                if self.output.len() >= WRITE_BYTES {
-                    tokio::task::yield_now().await;
-                }
-                slices.take_reply(&self.output, &mut reply, longest_answer(&self.node));
-                self.output.clear();
-            }
+        if !is_queued && self.run_in_steps(spec, &args, caller).await {
             drop(source);
-            slices.finish(caller, reply, &mut self.output);
             self.count_call(spec.id, Some(self.node.clock().now().since(began)));
             if self.session.end_command() {
                 self.output.clear();
@@ -124,6 +117,36 @@ impl Connection {
         }
         drop(parsed);
         self.node.discard([request].into_iter().collect());
+    }
+
+    /// Runs a command with very many keys or subscriptions; its reply goes to the output buffer. False if it is still to
+    /// be run, as a whole.
+    async fn run_in_steps(&mut self, spec: &'static CommandSpec, args: &Args<'_>, caller: Caller) -> bool {
+        let (hub, client) = (&self.node.clients.hub, &self.place.client);
+        if subscriptions::are_many(spec, args, caller, client) {
+            let Some(change) = subscription(spec.id) else {
+                // `RESET` ends the rest.
+                hub.thin_out(client).await;
+                return false;
+            };
+            let measure = Measure::begin(&self.node, spec, args);
+            subscriptions::run(hub, change, args, caller, client, &mut self.output).await;
+            measure.end(&self.node, args, || Some(spec), || (client.address.to_string(), client.name()));
+            return true;
+        }
+        let Some(mut slices) = Slices::of(spec, args, caller) else { return false };
+        let mut reply = Rope::new();
+        while let Some(slice) = slices.next(args).await {
+            self.run_slice(spec, slice).await;
+            self.output = std::mem::take(&mut self.output).with_head();
+            if self.output.len() >= WRITE_BYTES {
+                tokio::task::yield_now().await;
+            }
+            slices.take_reply(&self.output, &mut reply, longest_answer(&self.node));
+            self.output.clear();
+        }
+        slices.finish(caller, reply, &mut self.output);
+        true
     }
 
     /// Runs a part of a command as a command of its own.

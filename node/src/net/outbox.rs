@@ -139,6 +139,13 @@ impl Outbox {
         }
     }
 
+    /// Nothing waits any more, and nothing is taken.
+    pub fn close(&self) {
+        let mut queue = self.queue();
+        queue.close();
+        self.publish(&queue);
+    }
+
     /// Whether more than the soft limit has waited for too long. Then nothing waits any more.
     pub fn overruns(&self, limits: &Limits, now: Tick) -> bool {
         if self.bytes.load(Relaxed) <= limits.soft {

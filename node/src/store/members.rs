@@ -195,6 +195,17 @@ impl<L: Layout> Members<Shelves<L>> {
 }
 
 impl<N: Deref<Target = [u8]> + Clone, V: Clone> Members<Vec<(N, V)>> {
+    /// The item with this index, which is there.
+    #[must_use]
+    pub fn item(&self, index: usize) -> &(N, V) {
+        &self.blocks[index / BLOCK_ITEMS][index % BLOCK_ITEMS]
+    }
+
+    /// All items, in order.
+    pub fn items(&self) -> impl Iterator<Item = &(N, V)> {
+        self.blocks.iter().flat_map(|block| block.iter())
+    }
+
     /// The value with this index, which is there, to be changed.
     pub fn value_mut(&mut self, index: usize) -> &mut V {
         // A clone of the block has other room.

@@ -9,6 +9,7 @@ import functools
 import itertools
 import multiprocessing
 import resource
+import socket
 import time
 
 from bench import load
@@ -37,7 +38,8 @@ def run(bench, options):
         for server in servers:
             load.run(nodes=server.ports, keys=options.count, in_turn=True, size=20, connections=4, pipeline=50)
             with Connection(server.ports[0], timeout=120.0) as client:
-                for name, work in itertools.chain(steps(client, options.count), broadcasts(client, server.ports[0])):
+                for name, work in itertools.chain(steps(client, options.count), broadcasts(client, server.ports[0]),
+                                                  channels(client, server.ports[0], options.count // 5)):
                     waits.setdefault(name, {}).setdefault(server.name, []).append(longest_wait(server.ports[0], work))
     rows = [[name, *(median(found[server.name]) for server in servers)] for name, found in waits.items()]
     report.table(f"the longest wait of another client's GET, ms; {options.count:,} keys, and as many items of a collection",
@@ -128,6 +130,28 @@ def broadcasts(client, port):
                 listener.call(*greeting)
             yield f"{name} to {count} listeners", functools.partial(tell, listeners, *words)
         time.sleep(FREEING_SECONDS)
+
+
+def channels(client, port, count):
+    """The same for one listener with so many channels."""
+    def change(*words):
+        listener.call(*words)
+        for _ in range(count - 1):
+            listener.read()
+
+    def close():
+        listener.socket.shutdown(socket.SHUT_RDWR)  # the process that asks has a copy of it
+        while client.call("PUBSUB", "NUMSUB", names[-1])[1]:
+            time.sleep(0.01)
+        time.sleep(FREEING_SECONDS)
+
+    names = [f"user:{number:07}" for number in range(count)]
+    with Connection(port, timeout=120.0) as listener:
+        yield f"SUBSCRIBE of {count:,} channels", lambda: change("SUBSCRIBE", *names)
+        yield "PUBSUB CHANNELS of them", lambda: client.call("PUBSUB", "CHANNELS")
+        yield "UNSUBSCRIBE of all", lambda: change("UNSUBSCRIBE")
+        change("SUBSCRIBE", *names)
+        yield "their listener closes", close
 
 
 def longest_wait(port, work):

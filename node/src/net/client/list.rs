@@ -37,7 +37,7 @@ impl Client {
         let (multi, watch) = (self.queued.load(Relaxed), self.watched.load(Relaxed));
         let held = self.held();
         let messages = self.outbox().map_or(0, Outbox::count);
-        let [channels, patterns, shard] = [0, 1, 2].map(|kind: usize| self.subscriptions[kind].load(Relaxed));
+        let [channels, patterns, shard] = self.subscriptions().0;
         let mut line = String::with_capacity(384);
         let _ = write!(
             line,

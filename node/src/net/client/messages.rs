@@ -29,6 +29,12 @@ impl Client {
         appended
     }
 
+    /// Closes it, and drops what waits for it or is still to come.
+    pub(in crate::net) fn hear_no_more(&self) {
+        self.outbox.get_or_init(Box::default).close();
+        self.kill();
+    }
+
     /// The worker that serves it.
     pub(in crate::net) fn worker(&self) -> usize {
         self.worker.load(Relaxed)

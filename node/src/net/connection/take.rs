@@ -20,7 +20,7 @@ use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
 use crate::dispatch::transaction::{self, apart};
 use crate::dispatch::{
-    Caller, admit, alone, at_once, blocking, functions, rights, scripts, short, slices, track,
+    Caller, admit, alone, at_once, blocking, functions, rights, scripts, short, slices, subscriptions, track,
 };
 use crate::env::Tick;
 use crate::executor::worker_number;
@@ -311,6 +311,7 @@ impl Connection {
                 if length >= LARGE_REQUEST_BYTES
                     || self.input.is(Shape::Fitted) && range.start == 0 && length >= HELD_BYTES_MIN
                     || slices::are_many(spec, args)
+                    || subscriptions::are_many(spec, args, caller, &self.place.client)
                     || self.is_large_exec(spec) =>
             {
                 Fate::Left(After::Large(spec, length))

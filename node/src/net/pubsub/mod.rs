@@ -27,6 +27,9 @@ use super::session::PortKind;
 
 pub use registry::{Counts, Full, Registry, Topic};
 
+/// Subscriptions that begin or end before others get their turn: about a millisecond.
+pub const STEP: usize = 1024;
+
 /// Something that was published.
 #[derive(Clone, Debug)]
 pub struct Message {
@@ -118,19 +121,29 @@ impl Hub {
         }
     }
 
-    /// What a client has subscribed to.
-    pub fn names(&self, client: &Client, topic: Topic) -> Vec<Bytes> {
-        self.read().names(client.id, topic)
+    /// Ends subscriptions of a client a [`STEP`] at a time, until no more than that are left.
+    pub async fn thin_out(&self, client: &Client) {
+        for topic in Topic::ALL {
+            while client.subscriptions().total() > STEP && client.subscriptions().of(topic) > 0 {
+                for name in self.names(client, topic, STEP) {
+                    self.unsubscribe(client, topic, &name);
+                }
+                tokio::task::yield_now().await;
+            }
+        }
     }
 
-    /// How many subscriptions a client has.
-    pub fn counts(&self, client: &Client) -> Counts {
-        self.read().counts(client.id)
+    /// What a client has subscribed to: the first names, so many at most.
+    pub fn names(&self, client: &Client, topic: Topic, most: usize) -> Vec<Bytes> {
+        self.read().names(client.id, topic).take(most).cloned().collect()
     }
 
-    /// The names that anybody listens to.
-    pub fn active(&self, topic: Topic, pattern: Option<&[u8]>) -> Vec<Bytes> {
-        self.read().active(topic, pattern)
+    /// Answers with the names that anybody listens to, if they match.
+    pub fn write_active(&self, topic: Topic, pattern: Option<&[u8]>, reply: &mut ReplyWriter<'_>) {
+        let registry = self.read();
+        let names = registry.active(topic, pattern);
+        reply.array(names.len());
+        names.iter().for_each(|name| reply.bulk(name));
     }
 
     /// How many listen to exactly this.
@@ -207,8 +220,8 @@ impl Hub {
         };
         let moved: Vec<(Bytes, Arc<Client>)> = registry
             .each(Topic::Shard)
-            .filter(|(channel, _, client)| client.port == PortKind::Cluster && is_elsewhere(channel))
-            .map(|(channel, _, client)| (channel.clone(), Arc::clone(client)))
+            .filter(|(channel, client)| client.port == PortKind::Cluster && is_elsewhere(channel))
+            .map(|(channel, client)| (channel.clone(), Arc::clone(client)))
             .collect();
         for (channel, client) in moved {
             registry.remove(client.id, Topic::Shard, &channel);

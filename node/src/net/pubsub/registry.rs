@@ -9,17 +9,18 @@ use bytes::Bytes;
 use korum_protocol::command::glob;
 
 use crate::net::prefixes::values_along;
+use crate::store::members::Members;
 
 /// Subscriptions of one client.
 const SUBSCRIPTIONS_MAX: usize = 1 << 20;
 /// Bytes of the names that one client subscribes to.
 const NAMES_BYTES_MAX: usize = 64 << 20;
 /// What a subscription takes beside its name, bytes: as measured of one that is the only one of its channel.
-const SUBSCRIPTION_BYTES: usize = 448;
+const SUBSCRIPTION_BYTES: usize = 208;
+/// What a pattern takes beside that, as measured of one that is the only one with its front.
+const PATTERN_BYTES: usize = 512;
 /// Patterns are told apart by so many bytes at most, of which a copy is kept.
 const FRONT_BYTES_MAX: usize = 128;
-/// A table with room for so many times its names is made anew, for which all who publish wait.
-const SPARSE_TIMES: usize = 32;
 
 /// What can be subscribed to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +52,12 @@ impl Counts {
         }
     }
 
+    /// Those of one kind.
+    #[must_use]
+    pub fn of(self, topic: Topic) -> usize {
+        self.0[topic as usize]
+    }
+
     /// All of them.
     #[must_use]
     pub fn total(self) -> usize {
@@ -65,10 +72,34 @@ pub struct Full;
 /// The subscriptions of all clients; `S` is how a client is reached.
 #[derive(Debug)]
 pub struct Registry<S> {
-    topics: [HashMap<Bytes, BTreeMap<u64, S>>; 3],
+    topics: [Names<S>; 3],
     clients: HashMap<u64, Own>,
     /// The patterns, by their literal fronts: a message is tried only on those that its channel begins with.
     patterns: BTreeMap<Bytes, BTreeSet<Bytes>>,
+}
+
+/// Names that anybody listens to. They may be millions, and all who publish would wait while a table is made anew.
+type Names<S> = Members<Vec<(Bytes, Listeners<S>)>>;
+
+/// Who listens to one name, with their ids. Most channels have one, which takes no allocation.
+#[derive(Clone, Debug)]
+struct Listeners<S> {
+    one: (u64, S),
+    others: BTreeMap<u64, S>,
+}
+
+impl<S> Listeners<S> {
+    fn iter(&self) -> impl Iterator<Item = &S> {
+        std::iter::once(&self.one.1).chain(self.others.values())
+    }
+
+    /// Removes one of them; false if it is the last, which goes with its name.
+    fn remove(&mut self, id: u64) -> bool {
+        if self.one.0 != id {
+            return self.others.remove(&id).is_some();
+        }
+        self.others.pop_first().map(|next| self.one = next).is_some()
+    }
 }
 
 /// What one client has subscribed to.
@@ -106,9 +137,14 @@ impl<S: Clone> Registry<S> {
         }
         // One copy of the name for all who listen to it.
         let topics = &mut self.topics[topic as usize];
-        let known = topics.get_key_value(name).map(|(name, _)| name.clone());
-        let name = known.unwrap_or_else(|| Bytes::copy_from_slice(name));
-        topics.entry(name.clone()).or_default().insert(id, client.clone());
+        let index = if let Some(index) = topics.find(name) {
+            topics.value_mut(index).others.insert(id, client.clone());
+            index
+        } else {
+            let listeners = Listeners { one: (id, client.clone()), others: BTreeMap::new() };
+            topics.push((Bytes::copy_from_slice(name), listeners))
+        };
+        let name = topics.item(index).0.clone();
         if topic == Topic::Pattern {
             self.patterns.entry(Bytes::copy_from_slice(front_of(&name))).or_default().insert(name.clone());
         }
@@ -134,21 +170,16 @@ impl<S: Clone> Registry<S> {
 
     fn forget(&mut self, id: u64, topic: Topic, name: &[u8]) {
         let topics = &mut self.topics[topic as usize];
-        if topics
-            .get_mut(name)
-            .is_none_or(|listeners| listeners.remove(&id).is_none() || !listeners.is_empty())
-        {
+        let Some(index) = topics.find(name) else { return };
+        if topics.value_mut(index).remove(id) {
             return;
         }
-        topics.remove(name);
+        topics.swap_remove(index);
         if topic == Topic::Pattern {
             let front = front_of(name);
             if self.patterns.get_mut(front).is_some_and(|alike| alike.remove(name) && alike.is_empty()) {
                 self.patterns.remove(front);
             }
-        }
-        if topics.capacity() > SPARSE_TIMES * topics.len().max(SPARSE_TIMES) {
-            topics.shrink_to(2 * topics.len());
         }
     }
 
@@ -159,21 +190,19 @@ impl<S: Clone> Registry<S> {
             own.names[topic as usize].iter().for_each(|name| self.forget(id, topic, name));
         }
     }
-}
 
-impl<S> Registry<S> {
     /// What a client's subscriptions take at most, about, bytes.
     #[must_use]
     pub fn memory(&self, id: u64) -> usize {
-        // A pattern stands in two tables.
-        let places = |own: &Own| own.counts().total() + own.names[Topic::Pattern as usize].len();
-        self.clients.get(&id).map_or(0, |own| own.bytes + places(own) * SUBSCRIPTION_BYTES)
+        self.clients.get(&id).map_or(0, |own| {
+            let counts = own.counts();
+            own.bytes + counts.total() * SUBSCRIPTION_BYTES + counts.of(Topic::Pattern) * PATTERN_BYTES
+        })
     }
 
     /// What a client has subscribed to, by name.
-    #[must_use]
-    pub fn names(&self, id: u64, topic: Topic) -> Vec<Bytes> {
-        self.clients.get(&id).map_or_else(Vec::new, |own| own.names[topic as usize].iter().cloned().collect())
+    pub fn names(&self, id: u64, topic: Topic) -> impl Iterator<Item = &Bytes> {
+        self.clients.get(&id).into_iter().flat_map(move |own| &own.names[topic as usize])
     }
 
     /// How many subscriptions a client has.
@@ -182,9 +211,20 @@ impl<S> Registry<S> {
         self.clients.get(&id).map(Own::counts).unwrap_or_default()
     }
 
+    fn find(&self, topic: Topic, name: &[u8]) -> Option<&Listeners<S>> {
+        let topics = &self.topics[topic as usize];
+        topics.find(name).map(|index| &topics.item(index).1)
+    }
+
     /// Who listens to exactly this.
     pub fn listeners(&self, topic: Topic, name: &[u8]) -> impl Iterator<Item = &S> {
-        self.topics[topic as usize].get(name).into_iter().flat_map(BTreeMap::values)
+        self.find(topic, name).into_iter().flat_map(Listeners::iter)
+    }
+
+    /// How many those are.
+    #[must_use]
+    pub fn count(&self, topic: Topic, name: &[u8]) -> usize {
+        self.find(topic, name).map_or(0, |listeners| 1 + listeners.others.len())
     }
 
     /// The patterns that match a channel, each with its listeners.
@@ -198,12 +238,6 @@ impl<S> Registry<S> {
             .map(|pattern| (pattern, self.listeners(Topic::Pattern, pattern)))
     }
 
-    /// How many listen to exactly this.
-    #[must_use]
-    pub fn count(&self, topic: Topic, name: &[u8]) -> usize {
-        self.topics[topic as usize].get(name).map_or(0, BTreeMap::len)
-    }
-
     /// What anybody listens to, by number.
     #[must_use]
     pub fn len(&self, topic: Topic) -> usize {
@@ -212,15 +246,15 @@ impl<S> Registry<S> {
 
     /// The names that anybody listens to, if they match.
     #[must_use]
-    pub fn active(&self, topic: Topic, pattern: Option<&[u8]>) -> Vec<Bytes> {
-        let is_wanted = |name: &&Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, name));
-        self.topics[topic as usize].keys().filter(is_wanted).cloned().collect()
+    pub fn active(&self, topic: Topic, pattern: Option<&[u8]>) -> Vec<&[u8]> {
+        let names = self.topics[topic as usize].items().map(|(name, _)| &name[..]);
+        names.filter(|name| pattern.is_none_or(|pattern| glob::matches(pattern, name))).collect()
     }
 
     /// All who listen to a kind, with what they listen to.
-    pub fn each(&self, topic: Topic) -> impl Iterator<Item = (&Bytes, u64, &S)> {
-        let topics = self.topics[topic as usize].iter();
-        topics.flat_map(|(name, listeners)| listeners.iter().map(move |(id, client)| (name, *id, client)))
+    pub fn each(&self, topic: Topic) -> impl Iterator<Item = (&Bytes, &S)> {
+        let topics = self.topics[topic as usize].items();
+        topics.flat_map(|(name, listeners)| listeners.iter().map(move |client| (name, client)))
     }
 }
 
@@ -278,14 +312,15 @@ mod tests {
                 for topic in Topic::ALL {
                     for id in 0..4 {
                         let mine = model.iter().filter(|it| it.0 == id && it.1 == topic as usize).count();
-                        prop_assert_eq!(registry.counts(id).0[topic as usize], mine);
-                        prop_assert_eq!(registry.names(id, topic).len(), mine);
+                        prop_assert_eq!(registry.counts(id).of(topic), mine);
+                        prop_assert_eq!(registry.names(id, topic).count(), mine);
                     }
                     for name in NAMES {
                         let ids = model.iter().filter(|it| it.1 == topic as usize && it.2 == name);
                         let ids: Vec<u64> = ids.map(|it| it.0).collect();
                         prop_assert_eq!(registry.count(topic, name.as_bytes()), ids.len());
-                        let found: Vec<u64> = registry.listeners(topic, name.as_bytes()).copied().collect();
+                        let mut found: Vec<u64> = registry.listeners(topic, name.as_bytes()).copied().collect();
+                        found.sort_unstable();
                         prop_assert_eq!(found, ids);
                     }
                     let names: BTreeSet<&str> =
