@@ -105,6 +105,8 @@ pub struct Node {
     pub kits: Kits,
     /// What they hold while they wait.
     pub portions: Portions,
+    /// Held while `KORUM PLAN` computes: many at once would take the threads that long requests need.
+    pub planning: Arc<tokio::sync::Mutex<()>>,
     /// Commands that took long.
     pub slowlog: SlowLog,
     /// Delays.
@@ -181,6 +183,7 @@ impl Node {
             lookouts: Lookouts::default(),
             copy_reads: CopyReads::new(workers),
             live,
+            planning: Arc::default(),
             slowlog: SlowLog::default(),
             latency: Latency::default(),
             chronicle: Chronicle::default(),

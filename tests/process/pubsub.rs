@@ -98,6 +98,19 @@ fn thousands_of_subscriptions_in_a_pipeline_are_answered_as_a_few_are() {
     assert_eq!(client.reply().expect("CHANNELS").items().len(), 1);
 }
 
+#[test]
+fn confirmations_are_sent_though_replies_are_off() {
+    let cluster = Cluster::start(1);
+    for names in [channels(2), channels(2000)] {
+        let (mut client, all) = (cluster.client(0), format!("SUBSCRIBE {}", names.join(" ")));
+        let words = ["CLIENT REPLY OFF", &all, "PING", "UNSUBSCRIBE", "PING", "CLIENT REPLY ON"];
+        client.send(&words.map(request).concat()).expect("sent");
+        assert_confirmed(&mut client, "subscribe", &names, 0, 1);
+        assert_confirmed(&mut client, "unsubscribe", &names, names.len(), -1);
+        assert!(client.reply().expect("ON").is_ok());
+    }
+}
+
 /// Asks until the first and the last of these channels have so many listeners. False if they never had different numbers,
 /// which a single worker tells only between two steps.
 fn is_met_half_way(asker: &mut Connection, names: &[String], until: i64) -> bool {

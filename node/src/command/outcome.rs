@@ -15,7 +15,7 @@ pub enum Outcome {
     Replied,
     /// Propose this change; answer `+OK` once it is applied, or why it was refused. No reply is written yet.
     Propose(MapChange),
-    /// Work out what this would move, which may take a tenth of a second. No reply is written yet.
+    /// Work out what this would move, which may take a second. No reply is written yet.
     Forecast(Question),
     /// Re-form the quorum from this node and those that answer. No reply is written yet.
     Reform,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec, Flags};
+use korum_protocol::map::forecast::Question;
 use korum_protocol::map::{MapChange, Refusal};
 use korum_protocol::resp::{Args, ReplyWriter};
 use korum_protocol::rope::Rope;
@@ -202,7 +203,7 @@ async fn run_flat(
     match outcome {
         Outcome::Replied => {}
         Outcome::Propose(change) => propose(node, change, &mut reply).await,
-        Outcome::Forecast(question) => match aside_if(true, move || korum::plan(&view, &question)).await {
+        Outcome::Forecast(question) => match plan(node, question).await {
             Ok(text) => reply.lines(&text),
             Err(text) => reply.error(&text),
         },
@@ -221,6 +222,17 @@ async fn run_flat(
             }
         }
     }
+}
+
+/// `KORUM PLAN …`
+async fn plan(node: &Node, question: Question) -> Result<String, String> {
+    let (turn, view) = (Arc::clone(&node.planning).lock_owned().await, node.view());
+    // The work goes on if its client is killed, and keeps the turn.
+    let work = move || {
+        let _turn = turn;
+        korum::plan(&view, &question)
+    };
+    aside_if(true, work).await
 }
 
 async fn propose(node: &Arc<Node>, change: MapChange, reply: &mut ReplyWriter<'_>) {

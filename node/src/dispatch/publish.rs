@@ -96,6 +96,8 @@ pub(super) fn run(
                 }
                 batch.out.truncate(start);
                 is_here(batch, node, &newer, args, caller);
+            } else {
+                asker.session.is_pushing = !asker.session.is_executing;
             }
         }
         Some((topic, false)) => {
@@ -105,6 +107,7 @@ pub(super) fn run(
             pubsub::unsubscribe(*args, topic, hub, asker.client, reply);
             if !asker.session.is_executing {
                 batch.take_messages(asker);
+                asker.session.is_pushing = true;
             }
             batch.out.extend_from_slice(&confirmations);
         }

@@ -132,6 +132,7 @@ impl Connection {
             let measure = Measure::begin(&self.node, spec, args);
             subscriptions::run(hub, change, args, caller, client, &mut self.output).await;
             measure.end(&self.node, args, || Some(spec), || (client.address.to_string(), client.name()));
+            self.session.is_pushing = true;
             return true;
         }
         let Some(mut slices) = Slices::of(spec, args, caller) else { return false };

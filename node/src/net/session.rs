@@ -76,6 +76,8 @@ pub struct Session {
     pub transaction: Transaction,
     /// `EXEC` runs: its reply is not finished.
     pub is_executing: bool,
+    /// The reply to the command that runs consists of confirmations and messages, which `CLIENT REPLY` does not swallow.
+    pub is_pushing: bool,
     /// It keeps what it reads, and is told of changes.
     pub tracking: Option<tracking::Options>,
     /// Close it once what was written so far is sent.
@@ -105,6 +107,7 @@ impl Session {
             written: Written::default(),
             transaction: Transaction::default(),
             is_executing: false,
+            is_pushing: false,
             tracking: None,
             closing: false,
         }
@@ -131,18 +134,14 @@ impl Session {
 
     /// Call after each command: whether its reply has to be thrown away.
     pub fn end_command(&mut self) -> bool {
-        match self.reply_mode {
-            ReplyMode::On => false,
-            ReplyMode::Off => true,
-            ReplyMode::SkipNext => {
-                self.reply_mode = ReplyMode::Skip;
-                true
-            }
-            ReplyMode::Skip => {
-                self.reply_mode = ReplyMode::On;
-                true
-            }
-        }
+        let is_pushing = std::mem::take(&mut self.is_pushing);
+        self.reply_mode = match self.reply_mode {
+            ReplyMode::On => return false,
+            ReplyMode::Off => ReplyMode::Off,
+            ReplyMode::SkipNext => ReplyMode::Skip,
+            ReplyMode::Skip => ReplyMode::On,
+        };
+        !is_pushing
     }
 
     /// Back to a fresh connection, as `RESET` does.
