@@ -20,6 +20,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::acl::{AclLog, Gate};
 use crate::admin::chronicle::Chronicle;
+use crate::admin::overview::OverviewCache;
 use crate::admin::slowlog::{Latency, SlowLog};
 use crate::admin::stats::Stats;
 use crate::cluster::{Cluster, peer_address};
@@ -77,6 +78,8 @@ pub struct Node {
     run_id: u64,
     /// Topology replies.
     pub topology: TopologyCache,
+    /// What `INFO` and `DBSIZE` know of the map.
+    pub overviews: OverviewCache,
     /// All client connections.
     pub clients: Arc<Registry>,
     /// How many commands wait here for something to come.
@@ -193,6 +196,7 @@ impl Node {
             crew: Crew::new(workers),
             heralds: Heralds::new(workers),
             rounds: Rounds::new(workers),
+            overviews: OverviewCache::new(cluster.id()),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),
             shutdown: watch::channel(false).0,

@@ -17,6 +17,7 @@ pub mod log;
 pub mod metrics;
 pub mod notable;
 pub mod notify;
+pub mod overview;
 pub mod process;
 pub mod snapshot;
 pub mod stats;

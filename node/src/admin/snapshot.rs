@@ -13,7 +13,7 @@ use super::info::{InfoSnapshot, Needs};
 use super::process;
 use super::process::ProcessFigures;
 use super::stats::Counter;
-use super::status::{self, Counts, NodeState};
+use super::status::{Counts, NodeState};
 use crate::command::cluster::Link;
 use crate::command::memory::MemoryFigures;
 use crate::config::live::POLICIES;
@@ -22,6 +22,7 @@ use crate::dispatch::sizes::Size;
 use crate::net::pubsub::Topic;
 use crate::net::session::PortKind;
 use crate::node::Node;
+use crate::store::partition::Measures;
 
 /// What the node knows beside the map.
 #[must_use]
@@ -73,12 +74,9 @@ pub fn links(node: &Node) -> Vec<Link> {
 pub fn memory(node: &Node) -> MemoryFigures {
     let process = process::figures();
     let (resident, resident_peak) = (process.resident_bytes, process.resident_peak_bytes);
-    let mut figures = MemoryFigures { resident, resident_peak, ..MemoryFigures::default() };
-    for (_, measures) in node.store().measures() {
-        figures.data += measures.data_bytes as u64;
-        figures.keys += measures.keys as u64;
-    }
-    figures
+    let total = node.store().total();
+    let (data, keys) = (total.data_bytes as u64, total.keys as u64);
+    MemoryFigures { resident, resident_peak, data, keys }
 }
 
 /// Which percentiles of the times of commands are told.
@@ -93,14 +91,7 @@ fn percentiles(node: &Node) -> Vec<f64> {
 pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>, needs: Needs) -> InfoSnapshot {
     let functions = node.scripts.functions.latest();
     let view = node.view();
-    let (mut data_bytes, mut backlog_bytes, mut served) = (0, 0, 0);
-    if needs.measures {
-        for (_, measures) in node.store().measures() {
-            data_bytes += measures.data_bytes as u64;
-            backlog_bytes += measures.backlog_bytes as u64;
-            served += measures.served;
-        }
-    }
+    let total = if needs.measures { node.store().total() } else { Measures::default() };
     let (map, config) = (&view.map, node.config());
     let (network, tls) = (&config.network, &config.tls);
     let either = |plain: u16, with_tls: u16| if plain == 0 { with_tls } else { plain };
@@ -126,21 +117,21 @@ pub fn info(node: &Node, port: Port, databases: BTreeMap<u8, Size>, needs: Needs
         clients_bytes: if needs.clients { node.clients.memory() } else { 0 },
         parked: node.parked.commands(),
         expiry_lag: node.expiry.lag(node.clock().now()),
-        served,
+        served: total.served,
         tracking: node.clients.tracker.figures(),
         topics: Topic::ALL.map(|topic| node.clients.hub.len(topic)),
         maxclients: node.live.maxclients(),
-        data_bytes,
+        data_bytes: total.data_bytes as u64,
         used_bytes: node.used_memory(),
         used_peak_bytes: node.limit.peak(),
         scripts: node.scripts.sizes(),
         functions: (functions.functions(), functions.libraries.len()),
         maxmemory: node.live.maxmemory(),
         maxmemory_policy: POLICIES[node.live.policy()],
-        backlog_bytes,
+        backlog_bytes: total.backlog_bytes as u64,
         backlog_max: node.config().limits.backlog_bytes() as u64,
         databases,
-        counts: if needs.counts { status::count(&view, node.id()) } else { Counts::default() },
+        counts: if needs.counts { node.overviews.of(&view).counts } else { Counts::default() },
         partitions: map.partitions,
         replication: map.replication,
         nodes: (map.nodes.len(), map.nodes.values().filter(|record| record.is_up()).count()),

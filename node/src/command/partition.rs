@@ -15,7 +15,7 @@ use super::{Call, SYNTAX_ERROR, Stop};
 use crate::admin::notable::{self, Notable, keep_heaviest};
 use crate::store::database::split;
 use crate::store::reserved;
-use crate::store::{EntryRef, HashPosition, Keyspace};
+use crate::store::{Count, EntryRef, HashPosition, Keyspace};
 
 /// Entries that a step of `SCAN` looks at where its database has few of them, whatever its count: a millisecond.
 const LOOKED_MAX: usize = 10_000;
@@ -102,12 +102,15 @@ pub fn part(call: &mut Call<'_>) {
 
 /// Of each database that has keys in a partition: its number, its keys, those with a deadline, and what is left until then,
 /// ms, of all of them together.
-pub fn sizes_in(keyspace: &Keyspace, now_ms: u64) -> impl Iterator<Item = [u64; 4]> {
-    let counts = keyspace.counts().filter(|(room, _)| *room != reserved::ROOM);
-    counts.map(move |(room, count)| {
-        let left_ms = u64::try_from(count.left_ms(now_ms)).unwrap_or(u64::MAX);
-        [keyspace.databases.database(room).into(), count.keys as u64, count.expires as u64, left_ms]
-    })
+fn sizes_in(keyspace: &Keyspace, now_ms: u64) -> impl Iterator<Item = [u64; 4]> {
+    keyspace.visible_counts().map(move |(database, count)| size_figures(database, count, now_ms))
+}
+
+/// Those four figures of one database.
+#[must_use]
+pub fn size_figures(database: u8, count: Count, now_ms: u64) -> [u64; 4] {
+    let left_ms = u64::try_from(count.left_ms(now_ms)).unwrap_or(u64::MAX);
+    [database.into(), count.keys as u64, count.expires as u64, left_ms]
 }
 
 /// An array of these, each as far as an integer of RESP goes.

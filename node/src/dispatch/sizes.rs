@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fixedbitset::FixedBitSet;
 use korum_protocol::id::Epoch;
 use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::{Reply, ReplyWriter};
@@ -16,7 +17,8 @@ use super::caller::Caller;
 use super::databases::{ask, integers};
 use super::route::Port;
 use super::{assemble, everywhere, others};
-use crate::command::partition::{sizes_in, write_numbers};
+use crate::admin::overview::Overview;
+use crate::command::partition::{size_figures, write_numbers};
 use crate::node::Node;
 
 /// How long the sums of other nodes are waited for.
@@ -81,23 +83,24 @@ pub(super) async fn count_keys(node: &Arc<Node>, caller: Caller, reply: &mut Rep
 /// The sums of a caller's partitions as far as their nodes tell them at once, and which are left.
 async fn count_by_nodes(node: &Node, caller: Caller) -> (Sizes, Vec<PartitionId>) {
     let view = node.view();
-    let (mut sizes, mut left) = count_here(node, &view, caller);
+    let overview = node.overviews.of(&view);
+    let (mut sizes, mut left) = count_here(node, &overview, caller);
     if caller.port == Port::Client {
         for (other, reply) in others::ask(node, &[b"INFO"], caller, SUMS_WAIT).await {
             if let Some(sums) = sums_at(view.map.epoch, &reply) {
                 add(&mut sizes, &sums);
-                left.retain(|&id| view.row(id).primary != Some(other));
+                left.difference_with(overview.served_by(other));
             }
         }
     }
-    (sizes, left)
+    (sizes, left.ones().map(|id| id as PartitionId).collect())
 }
 
 /// Answers the `INFO` of another node: the epoch of this one's map, and the sums of all that it serves by that. Null if it
 /// cannot count all of it now.
 pub(super) fn tell_sums(node: &Node, view: &View, caller: Caller, reply: &mut ReplyWriter<'_>) {
-    let (sizes, left) = count_here(node, view, caller);
-    if !left.is_empty() || !node.is_leased() {
+    let (sizes, left) = count_here(node, &node.overviews.of(view), caller);
+    if !left.is_clear() || !node.is_leased() {
         return reply.null();
     }
     let sums = sizes.iter().flat_map(|(&database, it)| [database.into(), it.keys, it.expires, it.left_ms]);
@@ -111,26 +114,24 @@ fn sums_at(epoch: Epoch, reply: &Reply) -> Option<Vec<u64>> {
     if numbers.next()?? == epoch.0 { numbers.collect() } else { None }
 }
 
-/// The sums of a caller's partitions that this node serves and nobody occupies, and which are left.
-fn count_here(node: &Node, view: &View, caller: Caller) -> (Sizes, Vec<PartitionId>) {
-    let (mut sizes, now_ms) = (Sizes::new(), node.clock().wall_ms());
-    let mut left = everywhere::partitions(node, view, caller);
-    left.retain(|&id| {
-        if view.row(id).primary != Some(node.id()) {
-            return true;
-        }
-        let Some(mut partition) = node.store().lock_unless_occupied(id) else { return true };
-        partition.spare_the_count();
-        let is_here = partition.as_primary().is_some();
-        if is_here {
-            sizes_in(&partition.keyspace, now_ms).for_each(|part| add(&mut sizes, &part));
-        }
-        !is_here
-    });
+/// The sums of a caller's partitions that this node serves and nobody holds for long, and which are left.
+fn count_here(node: &Node, overview: &Overview, caller: Caller) -> (Sizes, FixedBitSet) {
+    let (own, now_ms) = (overview.served_by(node.id()), node.clock().wall_ms());
+    let counted = node.store().count_keys(own);
+    let mut sizes = Sizes::new();
+    for (database, count) in counted.databases {
+        add(&mut sizes, &size_figures(database, count, now_ms));
+    }
+    let mut left = own.clone();
+    if caller.port == Port::Client {
+        left.grow(node.store().len());
+        left.insert_range(..);
+    }
+    left.difference_with(&counted.partitions);
     (sizes, left)
 }
 
-/// Adds figures as [`sizes_in`] gives them, which may be a peer's.
+/// Adds figures as [`size_figures`] gives them, which may be a peer's.
 fn add(sizes: &mut Sizes, figures: &[u64]) {
     for &[database, keys, expires, left_ms] in figures.as_chunks().0 {
         let size = sizes.entry(database as u8).or_default();

@@ -4,6 +4,7 @@
 //! Not here: which room a key is in (`database`).
 
 use std::collections::BTreeMap;
+use std::ops::{AddAssign, SubAssign};
 
 /// The keys of one room.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -17,10 +18,27 @@ pub struct Count {
 }
 
 impl Count {
-    /// What is left until the deadlines, all of them together, ms; expired keys count as nothing.
+    /// What is left until the deadlines, all of them together, ms; a key that is expired and still there takes away from
+    /// that, down to 0.
     #[must_use]
     pub fn left_ms(&self, now_ms: u64) -> u128 {
         self.deadlines_ms.saturating_sub(self.expires as u128 * u128::from(now_ms))
+    }
+}
+
+impl AddAssign for Count {
+    fn add_assign(&mut self, more: Self) {
+        self.keys += more.keys;
+        self.expires += more.expires;
+        self.deadlines_ms += more.deadlines_ms;
+    }
+}
+
+impl SubAssign for Count {
+    fn sub_assign(&mut self, part: Self) {
+        self.keys -= part.keys;
+        self.expires -= part.expires;
+        self.deadlines_ms -= part.deadlines_ms;
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use korum_protocol::map::PartitionId;
 use tokio::sync::OwnedMutexGuard;
 
-use super::partition::{Measures, Partition};
+use super::partition::Partition;
 use super::partitions::{Held, Store};
 use crate::executor::lock;
 
@@ -30,10 +30,14 @@ pub(super) struct Line {
 }
 
 struct Notice {
-    /// As they were when it began.
-    measures: Measures,
-    entry_bytes: usize,
+    before: Before,
     errands: Vec<Errand>,
+}
+
+/// How a partition was when it began to be held for long, beside what the ledger has of that moment.
+#[derive(Clone, Copy)]
+pub(super) struct Before {
+    entry_bytes: usize,
 }
 
 type Errand = Box<dyn FnOnce(&mut Partition) + Send>;
@@ -75,8 +79,9 @@ impl Store {
         let line = self.line(id).get_or_init(Box::default);
         let mut notice = line.notice();
         let mut held = self.lock(id);
-        let (measures, entry_bytes) = (held.measures(), held.keyspace.entry_bytes());
-        *notice = Some(Notice { measures, entry_bytes, errands: Vec::new() });
+        self.ledger.note(id, &held);
+        let before = Before { entry_bytes: held.keyspace.entry_bytes() };
+        *notice = Some(Notice { before, errands: Vec::new() });
         drop(notice);
         let outcome = work(&mut held);
         let errands = line.notice().take().into_iter().flat_map(|notice| notice.errands);
@@ -104,28 +109,22 @@ impl Store {
         }
     }
 
-    /// How large each partition is; of one that is held for long, how large it was before.
-    pub fn measures(&self) -> impl Iterator<Item = (PartitionId, Measures)> {
-        let all = (0..self.len()).map(|id| id as PartitionId);
-        all.map(|id| (id, self.read(id, Partition::measures, |notice| notice.measures)))
-    }
-
-    /// The same for the bytes of one partition's entries without their tables, which takes a look at each segment.
+    /// The bytes of a partition's entries without their tables, which takes a look at each segment; of one that is held for
+    /// long, what they were before.
     #[must_use]
     pub fn entry_bytes(&self, id: PartitionId) -> usize {
-        self.read(id, |partition| partition.keyspace.entry_bytes(), |notice| notice.entry_bytes)
+        self.read(id, |partition| partition.keyspace.entry_bytes()).unwrap_or_else(|it| it.entry_bytes)
     }
 
-    fn read<T>(&self, id: PartitionId, present: fn(&Partition) -> T, noted: fn(&Notice) -> T) -> T {
+    /// Looks at a partition, unless it is held for long.
+    pub(super) fn read<T>(&self, id: PartitionId, look: impl FnOnce(&Partition) -> T) -> Result<T, Before> {
         let notice = self.line(id).get().map(|line| line.notice());
-        match notice.as_deref() {
-            Some(Some(notice)) => noted(notice),
-            Some(None) | None => {
-                let mut held = self.lock(id);
-                held.spare_the_count();
-                present(&held)
-            }
+        if let Some(Some(notice)) = notice.as_deref() {
+            return Err(notice.before);
         }
+        let mut held = self.lock(id);
+        held.spare_the_count();
+        Ok(look(&held))
     }
 }
 
@@ -157,7 +156,7 @@ mod tests {
     async fn while_it_is_held_for_long_it_is_measured_as_before_and_errands_are_kept_in_their_order() {
         let store = Store::new(2, 7, 0);
         let append = |digit| move |_, it: &mut Partition| it.newest_era.0 = it.newest_era.0 * 10 + digit;
-        let keys = || store.measures().map(|(_, measures)| measures.keys).sum::<usize>();
+        let keys = || store.total().keys;
         store.change_each(append(1));
         store.hold_for_long(store.occupy(0).await, |held| {
             let place = held.keyspace.place(b"key");

@@ -7,6 +7,8 @@
 
 pub mod partitions;
 pub mod line;
+pub mod ledger;
+mod marks;
 pub mod partition;
 pub mod keyspace;
 pub mod table;

@@ -28,7 +28,7 @@ pub struct Partition {
 }
 
 /// How large a partition is.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Measures {
     /// Keys of all databases, expired or not.
     pub keys: usize,
@@ -40,6 +40,16 @@ pub struct Measures {
     pub served: usize,
     /// The number of its last effect.
     pub sequence: u64,
+}
+
+impl Measures {
+    /// One part of this sum is replaced by another. Sequences have no sum.
+    pub(super) fn exchange(&mut self, old: Self, new: Self) {
+        self.keys = self.keys - old.keys + new.keys;
+        self.data_bytes = self.data_bytes - old.data_bytes + new.data_bytes;
+        self.backlog_bytes = self.backlog_bytes - old.backlog_bytes + new.backlog_bytes;
+        self.served = self.served - old.served + new.served;
+    }
 }
 
 /// What a node is to a partition. The map decides, except that a primary may make a node a target.

@@ -2,18 +2,20 @@
 //!
 //! For: the one place that takes partition locks. Nobody who holds one waits for another, and none is held across an
 //! await.
-//! Not here: partitions that are held for long (`line`).
+//! Not here: partitions that are held for long (`line`), how large they are (`ledger`).
 
 use std::mem::offset_of;
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, OnceLock, TryLockError};
 
 use korum_protocol::map::PartitionId;
 
 use super::database::presumed;
 use super::keyspace::{KEYSPACE_WRITTEN_BYTES, Keyspace};
+use super::ledger::Ledger;
 use super::line::Line;
+use super::marks::Marks;
 use super::near;
 use super::partition::{Partition, Role};
 use super::position::HashPosition;
@@ -30,8 +32,9 @@ const KEYSPACE_AT: usize = align_of::<Partition>() + offset_of!(Partition, keysp
 /// The partitions, by number.
 pub struct Store {
     partitions: Box<[Locked]>,
-    /// Which of them this node serves, a bit each: it says where to look, and fits into a few lines of a cache.
-    served: Box<[AtomicU64]>,
+    /// Which of them this node serves.
+    served: Marks,
+    pub(super) ledger: Ledger,
     /// Who occupies each, and who waits for that; made when it is needed.
     lines: Box<[OnceLock<Box<Line>>]>,
     seed: u64,
@@ -107,7 +110,8 @@ impl Store {
             |_| Locked(Mutex::new(Partition::new(Keyspace::new(seed), History::new(backlog_max))));
         Self {
             partitions: (0..count).map(partition).collect(),
-            served: (0..count.div_ceil(u64::BITS)).map(|_| AtomicU64::new(0)).collect(),
+            served: Marks::new(count),
+            ledger: Ledger::new(count),
             lines: (0..count).map(|_| OnceLock::new()).collect(),
             seed,
             counted_bytes: AtomicUsize::new(0),
@@ -156,36 +160,43 @@ impl Store {
     #[inline]
     #[must_use]
     pub fn is_served(&self, id: PartitionId) -> bool {
-        let (word, bit) = served_bit(id);
-        self.served[word].load(Relaxed) & bit != 0
+        self.served.has(id)
     }
 
     /// From now on this node serves the partition, or does not.
     pub fn note_served(&self, id: PartitionId, is_served: bool) {
-        let (word, bit) = served_bit(id);
-        if is_served {
-            self.served[word].fetch_or(bit, Relaxed);
-        } else {
-            self.served[word].fetch_and(!bit, Relaxed);
-        }
+        self.served.set(id, is_served);
     }
 
-    fn held<'a>(&'a self, partition: MutexGuard<'a, Partition>) -> Held<'a> {
+    #[inline]
+    fn held<'a>(&'a self, id: PartitionId, partition: MutexGuard<'a, Partition>) -> Held<'a> {
+        self.ledger.touch(id);
         Held { partition, counted_bytes: &self.counted_bytes, is_counted: true }
     }
 
     /// Takes a partition's lock, for a bounded time. `id` is below `len`.
     #[inline]
     pub fn lock(&self, id: PartitionId) -> Held<'_> {
-        self.held(lock(&self.partitions[usize::from(id)].0))
+        self.held(id, lock(&self.partitions[usize::from(id)].0))
     }
 
     /// The same, if nobody has it: for what can be done later, when a slow command has it.
     #[inline]
     pub fn try_lock(&self, id: PartitionId) -> Option<Held<'_>> {
+        self.try_lock_unmarked(id).map(|partition| self.held(id, partition))
+    }
+
+    /// The ledger's own look, which leaves no mark; false if somebody has the lock.
+    #[inline]
+    pub(super) fn try_look(&self, id: PartitionId, look: impl FnOnce(&Partition)) -> bool {
+        self.try_lock_unmarked(id).map(|partition| look(&partition)).is_some()
+    }
+
+    #[inline]
+    fn try_lock_unmarked(&self, id: PartitionId) -> Option<MutexGuard<'_, Partition>> {
         match self.partitions[usize::from(id)].0.try_lock() {
-            Ok(partition) => Some(self.held(partition)),
-            Err(TryLockError::Poisoned(partition)) => Some(self.held(partition.into_inner())),
+            Ok(partition) => Some(partition),
+            Err(TryLockError::Poisoned(partition)) => Some(partition.into_inner()),
             Err(TryLockError::WouldBlock) => None,
         }
     }
@@ -269,11 +280,6 @@ impl Store {
     }
 }
 
-/// The word and the bit of a partition among those that are served.
-fn served_bit(id: PartitionId) -> (usize, u64) {
-    (usize::from(id) / u64::BITS as usize, 1 << (u32::from(id) % u64::BITS))
-}
-
 /// Effects that each partition remembers, if all backlogs take so many bytes.
 fn effects_each(backlog_bytes: usize, partitions: usize) -> usize {
     backlog_bytes / partitions.max(1) / size_of::<HashPosition>()
@@ -290,18 +296,5 @@ mod tests {
         let held = store.lock(0);
         assert_eq!((&raw const held.keyspace).addr() - store.partitions.as_ptr().addr(), KEYSPACE_AT);
         assert_eq!(KEYSPACE_AT % near::LINE_BYTES + offset_of!(Keyspace, table.depth), near::LINE_BYTES);
-    }
-
-    #[test]
-    fn each_partition_is_served_or_not_for_itself() {
-        let store = Store::new(128, 7, 0);
-        for id in [0, 63, 64, 127] {
-            store.note_served(id, true);
-        }
-        for id in [63, 1] {
-            store.note_served(id, false);
-        }
-        let served: Vec<PartitionId> = (0..128).filter(|&id| store.is_served(id)).collect();
-        assert_eq!(served, [0, 64, 127]);
     }
 }

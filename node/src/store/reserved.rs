@@ -5,8 +5,8 @@
 //! They are in the last room, which no database has. `FLUSHALL` leaves them, and those who keep what they read are not
 //! told of them.
 
-use super::Keyspace;
 use super::database::MARK;
+use super::{Count, Keyspace};
 
 /// Their room.
 pub const ROOM: u8 = 255;
@@ -28,5 +28,11 @@ impl Keyspace {
     #[must_use]
     pub fn visible_len(&self) -> usize {
         self.len() - self.count(ROOM).keys
+    }
+
+    /// The same for each database that has keys.
+    pub fn visible_counts(&self) -> impl Iterator<Item = (u8, Count)> {
+        let counts = self.counts().filter(|(room, _)| *room != ROOM);
+        counts.map(|(room, count)| (self.databases.database(room), count))
     }
 }

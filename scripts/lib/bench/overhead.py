@@ -8,7 +8,8 @@ import time
 from bench.report import Report, medians, ratio
 from resp import Connection
 
-VISITS = {"connect, GET": [("GET", "key")], "connect, INFO, GET": [("INFO",), ("GET", "key")]}
+VISITS = {"connect, GET": [("GET", "key")], "connect, INFO, GET": [("INFO",), ("GET", "key")],
+          "connect, DBSIZE": [("DBSIZE",)]}
 
 
 def add_arguments(parser):

@@ -66,11 +66,12 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// The figures of this moment; takes each partition's lock for a look.
+    /// The figures of this moment; may take each partition's lock for a look.
     #[must_use]
     pub fn of(node: &Node) -> Self {
         let view = node.view();
-        let served = node.store().measures().filter(|(id, _)| view.row(*id).primary == Some(node.id()));
+        let served =
+            node.store().measures().into_iter().filter(|(id, _)| view.row(*id).primary == Some(node.id()));
         let keys = served.map(|(_, measures)| measures.keys).sum();
         let address = |peer: NodeId| view.map.nodes.get(&peer).map(super::status::client_address);
         let ways = node.links().all();
