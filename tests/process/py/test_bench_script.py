@@ -142,7 +142,8 @@ class Runs(unittest.TestCase):
 
     def test_overhead(self):
         _, told = self.script("overhead", "--rounds", 1, "--seconds", 0.2, "--visits", 20)
-        self.assertEqual([row[2] > 0 for row in told["tables"][0]["rows"]], [True] * 3, told)
+        measured = [name for name, _, ours, _ in told["tables"][0]["rows"] if ours > 0]
+        self.assertEqual(measured, ["connect, GET, µs", "connect, INFO, GET, µs", "connect, DBSIZE, µs", "an idle second, ms"], told)
 
     def test_memory(self):
         words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--refills", 1, "--rounds", 2, "--settle", 0.1, "--give-back", 0.1]
