@@ -22,11 +22,12 @@ use korum_protocol::rope::Rope;
 
 use super::blocking::park::{Outcome, Parking};
 use super::caller::Caller;
+use super::events;
 use super::means::Means;
 use super::notable::Sampler;
 use super::own::{Own, Unjoined};
 use super::parts::{Combine, CommandReply, Counted, Failure, Operation, Task, TaskRequest, TaskState};
-use super::publish::{self, Published};
+use super::publish::Published;
 use super::receipts::Receipts;
 use super::room::{RoomMade, Which, allowance};
 use super::slices::ARGUMENTS_MAX;
@@ -494,6 +495,6 @@ impl Batch {
         let call = self.means.call(node, *args, &names, &mut keyspace, &mut effects, reply);
         run(&mut Call { allowance: allowance(node), ..call });
         self.receipts.note(node, &effects.notices);
-        publish::announce(node, &mut effects, &databases);
+        events::announce(node, &mut effects, &databases);
     }
 }

@@ -21,7 +21,7 @@ use super::parts::{Into, Operation};
 use super::room::{Need, RoomMade, Which, allowance, allowance_of, room_for, scratch_of_request};
 use super::route::Port;
 use super::turn::Wanted;
-use super::{execute, functions, notable, publish, track};
+use super::{events, execute, functions, notable, track};
 use crate::admin::stats::Counter;
 use crate::command::growth::{growth_on, may_grow};
 use crate::command::records::keeps_records;
@@ -310,7 +310,7 @@ impl Batch {
     #[inline]
     fn announce(&mut self, node: &Node, keyspace: &Keyspace, mut spared: Option<Spared>) {
         self.receipts.note(node, &self.effects.notices);
-        publish::announce(node, &mut self.effects, &keyspace.databases);
+        events::announce(node, &mut self.effects, &keyspace.databases);
         if self.effects.has_expiry() {
             node.stats.of(worker_number()).add(Counter::Expired, self.effects.expired_count());
             spared = None;

@@ -16,7 +16,7 @@
 //! `KEYS` by `keys`, those of a slot by `slot_keys`, which keys stand out by `notable`;
 //! what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
-//! `publish`, and scripts wait for `receipts` of theirs; thousands of `subscriptions` change in steps;
+//! `publish`, those about keys by `events`, and scripts wait for `receipts` of theirs; thousands of `subscriptions` change in steps;
 //! new values of settings take effect in `settings`.
 //! Transactions and scripts reach their partitions as requests of the node's `own`; a blocking pop and `WATCH` are tried `at_once`.
 //! Primaries hear of `copy_reads`, so that they do not evict those keys.
@@ -53,6 +53,7 @@ pub mod blocking;
 pub mod transaction;
 pub mod at_once;
 pub mod publish;
+pub mod events;
 pub mod subscriptions;
 pub mod track;
 pub mod copy_reads;

@@ -1,9 +1,10 @@
 //! Messages on their way to those who listen, at this node and at all others.
 //!
-//! For: `PUBLISH` and `SPUBLISH` in a batch, handing what was published to every node that is up, `PUBSUB` for the whole
-//! cluster, and events of keys.
+//! For: `PUBLISH` and `SPUBLISH` in a batch, handing what was published to every node that is up, and `PUBSUB` for the
+//! whole cluster.
 //! Not here: who listens at this node (`net::pubsub`), what one node answers (`command::pubsub`), waiting for
-//! what scripts have published (`receipts`), thousands of subscriptions at once (`subscriptions`).
+//! what scripts have published (`receipts`), thousands of subscriptions at once (`subscriptions`), what nobody waits for
+//! (`events`).
 //!
 //! A message goes to every other node as the request that it came in; there it is handed to those who listen and is
 //! not sent on. Order: what one connection publishes is handed over in its order, at every node. A message never
@@ -14,12 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use compact_str::ToCompactString;
 use korum_protocol::command::{CommandId, CommandSpec, Group};
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::decode::encode_request;
 use korum_protocol::resp::reply::encode_header;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
@@ -33,7 +32,6 @@ use super::route::{NOT_SERVED, Port, Route, moved, route};
 use super::transaction::{self, Transaction};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
-use crate::command::slate::Slate;
 use crate::command::unit::put_word;
 use crate::env::Tick;
 use crate::executor::{aside_if, worker_number};
@@ -41,10 +39,6 @@ use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HE
 use crate::net::herald::{Place, wait_at};
 use crate::net::pubsub::{Message, Topic};
 use crate::node::Node;
-use crate::replication::effect::Effects;
-use crate::store::database::split;
-use crate::store::notice::Name;
-use crate::store::{Classes, Databases, Notice, Source};
 
 /// How long a publisher waits for other nodes: as long as a node may be silent before it is marked down, and a little
 /// more. What has not answered by then is not counted.
@@ -224,7 +218,7 @@ impl Batch {
 }
 
 /// Hands a message to those who listen at this node; how many. A publisher who can wait may be given a `place` for that.
-fn deliver(node: &Node, message: &Message, place: Option<&mut Option<Place>>) -> i64 {
+pub(super) fn deliver(node: &Node, message: &Message, place: Option<&mut Option<Place>>) -> i64 {
     let hub = &node.clients.hub;
     if !hub.has_listeners(message.is_shard) {
         return 0;
@@ -264,98 +258,6 @@ pub(super) async fn spread(node: &Node, published: &[Published]) -> Vec<i64> {
     counts
 }
 
-/// Tells those who listen, here and at all other nodes, what a command has done to keys. To be called under the lock of
-/// their partition, so that what happens to a key is told in its order. Waits for nobody: a node that is not reached
-/// at this moment misses it.
-#[inline]
-pub fn announce(node: &Node, effects: &mut Effects, databases: &Databases) {
-    if !effects.notices.is_empty() {
-        announce_all(node, effects, databases);
-    }
-}
-
-#[cold]
-fn announce_all(node: &Node, effects: &mut Effects, databases: &Databases) {
-    Slate::default().lend(|requests| {
-        effects.notices.take(|classes, notices| {
-            for Notice { event, key } in notices {
-                let ((room, key), event) = (split(key), event.as_bytes());
-                let mut publish = |front: &[u8], end: &[u8], payload: &[u8]| {
-                    let channel = event_channel(front, databases.database(room), end);
-                    deliver_if_heard(node, &channel, payload, &Source::none());
-                    encode_request(&[b"PUBLISH", &channel[..], payload], requests.copied_mut());
-                };
-                if classes.contains(Classes::KEYSPACE) {
-                    publish(b"__keyspace@", key, event);
-                }
-                if classes.contains(Classes::KEYEVENT) {
-                    publish(b"__keyevent@", event, key);
-                }
-            }
-        });
-        for (channel, payload) in effects.notices.take_published() {
-            let message = Message { is_shard: false, channel, payload };
-            deliver(node, &message, None);
-            encode(&message, requests);
-        }
-        node.forwards().tell_all(requests);
-    });
-}
-
-fn event_channel(front: &[u8], database: u8, end: &[u8]) -> Name {
-    let mut channel = Name::from_slice(front);
-    for part in [database.to_compact_string().as_bytes(), b"__:", end] {
-        channel.extend_from_slice(part);
-    }
-    channel
-}
-
-/// Most events are heard by nobody, and are not worth a message.
-fn deliver_if_heard(node: &Node, channel: &[u8], payload: &[u8], source: &Source) {
-    if node.clients.hub.is_heard(channel) {
-        deliver(
-            node,
-            &Message { is_shard: false, channel: source.keep(channel), payload: source.keep(payload) },
-            None,
-        );
-    }
-}
-
-/// The setting of which events are told.
-pub const EVENTS: &str = "notify-keyspace-events";
-
-/// Tells all other nodes, or one, which events are told: they tell those of the keys that they serve.
-pub fn tell_events(node: &Node, peer: Option<NodeId>) {
-    let value = node.config().log.notify_keyspace_events.clone();
-    let mut request = Rope::new();
-    encode_header(b'*', 3, request.copied_mut());
-    for word in [&b"EVENTS"[..], b"are", value.as_bytes()] {
-        put_word(word, &mut request);
-    }
-    match peer {
-        None => node.forwards().tell_all(&request),
-        // A node that has started anew knows nothing of it; one that was told otherwise knows better.
-        Some(peer) if !value.is_empty() => node.forwards().tell(peer, &request),
-        Some(_) => {}
-    }
-}
-
-/// Does what another node has told, which nobody answers. False if it means nothing.
-pub fn take_told(node: &Node, args: &Args<'_>, source: &Source) -> bool {
-    match (&args[0], args.len()) {
-        (b"PUBLISH", 3) => {
-            deliver_if_heard(node, &args[1], &args[2], source);
-            true
-        }
-        // A value that this node refuses is none of another node's business.
-        (b"EVENTS", 3) => {
-            let _ = node.live.set(&[(EVENTS.as_bytes(), &args[2])]);
-            true
-        }
-        _ => false,
-    }
-}
-
 /// The requests of as many messages as fit in a frame, at least one; how many.
 fn frame(published: &[Published]) -> (Rope, usize) {
     let mut body = Rope::new();
@@ -374,7 +276,7 @@ fn frame(published: &[Published]) -> (Rope, usize) {
 }
 
 /// Appends the request that publishes a message.
-fn encode(message: &Message, out: &mut Rope) {
+pub(super) fn encode(message: &Message, out: &mut Rope) {
     let name: &'static [u8] = if message.is_shard { b"SPUBLISH" } else { b"PUBLISH" };
     encode_header(b'*', 3, out.copied_mut());
     let mut writer = ReplyWriter::holding(out, ProtocolVersion::Resp2);

@@ -11,7 +11,7 @@ use korum_protocol::map::MapChange;
 use korum_protocol::map::apply::{SETTING_BALANCE_PERMILLE, SETTING_LOSS_POLICY};
 use korum_protocol::resp::{Args, ReplyWriter};
 
-use super::{alone, publish};
+use super::{alone, events};
 use crate::admin::log;
 use crate::command::server::NO_CONFIG_FILE;
 use crate::config::live::{Live, is_of_tls};
@@ -21,8 +21,8 @@ use crate::node::Node;
 
 /// `CONFIG SET` has changed these at this node; `port`: where it came from.
 pub fn changed_here(node: &Arc<Node>, names: &[&'static str], port: PortKind) {
-    if names.contains(&publish::EVENTS) && port == PortKind::Client {
-        publish::tell_events(node, None);
+    if names.contains(&events::SETTING) && port == PortKind::Client {
+        events::tell_setting(node, None);
     }
     if names.contains(&"requirepass") && node.view().map.nodes.len() > 1 {
         tracing::warn!(

@@ -52,7 +52,7 @@ use self::glance::GLANCE_SINCE;
 use super::peer::{Backoff, Cutter, FrameReader, FrameWriter, PeerConnection, Purpose, dial};
 use crate::config::transfer_time;
 use crate::dispatch::caller::CALLER_BYTES;
-use crate::dispatch::{publish, track};
+use crate::dispatch::{events, track};
 use crate::env::random::random;
 use crate::env::{Clock, Tick};
 use crate::node::Node;
@@ -278,7 +278,7 @@ pub async fn keep_forward(node: Arc<Node>, peer: NodeId, incarnation: Incarnatio
             {
                 opened = Some(node.clock().now());
                 let channel = node.forwards().open(peer, &reader, node.clock());
-                publish::tell_events(&node, Some(peer));
+                events::tell_setting(&node, Some(peer));
                 track::greet(&node, peer);
                 node.notify_changed();
                 let mut replies = std::pin::pin!(read_replies(&node, &channel, &mut reader));

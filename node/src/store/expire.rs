@@ -12,7 +12,7 @@ use korum_protocol::map::PartitionId;
 use super::partition::{Partition, Role};
 use super::{Garbage, Swept};
 use crate::admin::stats::Counter;
-use crate::dispatch::{publish, track};
+use crate::dispatch::{events, track};
 use crate::env::Tick;
 use crate::executor::{Effort, worker_number};
 use crate::node::Node;
@@ -89,7 +89,7 @@ fn sweep(node: &Node, id: PartitionId, effects: &mut Effects, effort: &mut Effor
     if effects.count() > 0 {
         primary.replicate(id, history, keyspace, effects);
     }
-    publish::announce(node, effects, &keyspace.databases);
+    events::announce(node, effects, &keyspace.databases);
     track::announce(node, effects, None);
     drop(guard);
     let garbage: Garbage = effects.take_garbage();

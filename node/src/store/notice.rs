@@ -2,7 +2,7 @@
 //!
 //! For: the classes of events, as `notify-keyspace-events` names them, and the events of one command, collected; and
 //! which keys it changes, for clients that keep what they read.
-//! Not here: handing them to those who listen (`dispatch::publish`).
+//! Not here: handing them to those who listen (`dispatch::events`).
 
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::glance::Glancer;
-use crate::dispatch::{Batch, copy_reads, publish, track};
+use crate::dispatch::{Batch, copy_reads, events, track};
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
@@ -276,7 +276,7 @@ fn run_told(node: &Node, peer: NodeId, number: u64, body: &Bytes) -> Result<(), 
             return Err("malformed requests".into());
         };
         let args = parser.args(&body[start..start + consumed]);
-        if !publish::take_told(node, &args, &source)
+        if !events::take_told(node, &args, &source)
             && !track::take_told(node, peer, number, &args)
             && !copy_reads::take_told(node, &args)
         {

@@ -12,7 +12,7 @@ use korum_protocol::map::PartitionId;
 
 use super::rounds::{Outlook, Rounds, Tally};
 use crate::admin::stats::Counter;
-use crate::dispatch::{publish, track};
+use crate::dispatch::{events, track};
 use crate::env::random::random;
 use crate::executor::{lock, worker_number};
 use crate::node::Node;
@@ -307,7 +307,7 @@ impl Evictor {
         if effects.count() > 0 {
             primary.replicate(id, history, keyspace, effects);
         }
-        publish::announce(node, effects, &keyspace.databases);
+        events::announce(node, effects, &keyspace.databases);
         track::announce(node, effects, None);
         drop(guard);
         node.limit.ration.note_evicted(freed as u64);
