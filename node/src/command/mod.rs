@@ -34,6 +34,7 @@ mod removal;
 mod repeats;
 mod result;
 pub mod slate;
+mod widely;
 // About keys, under a partition's lock.
 pub mod bitmap;
 pub mod blocking;

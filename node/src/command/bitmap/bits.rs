@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::ones::ones;
+use crate::command::widely::widely;
 
 /// The bytes that an integer touches.
 pub type Window = SmallVec<[u8; 16]>;
@@ -18,6 +18,16 @@ const PIECE_BYTES: usize = 256;
 /// Bytes, seen as bits.
 #[derive(Clone, Copy, Debug)]
 pub struct Bits<'a>(pub &'a [u8]);
+
+/// How many bits are set.
+fn ones(bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks::<8>();
+    let of_words: u64 = widely(
+        #[inline(always)]
+        || words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum(),
+    );
+    of_words + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
+}
 
 impl Bits<'_> {
     /// The byte at `index`, without the bits that are outside the range.

@@ -16,7 +16,6 @@ use bits::Bits;
 
 mod bits;
 mod field;
-mod ones;
 #[cfg(test)]
 mod tests;
 

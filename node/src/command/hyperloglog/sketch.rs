@@ -17,6 +17,7 @@ use std::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::marks::{MARK_BYTES, Mark, Marks};
+use crate::command::widely::widely;
 use crate::store::allocator::roomy;
 
 /// Number of registers.
@@ -203,15 +204,18 @@ impl Registers {
         let all = self.0.get_or_insert([[0; _]; _]);
         match (is_dense(sketch), sketch[HEADER_BYTES..].as_chunks().0) {
             (true, others) if is_first => all.copy_from_slice(others),
-            (true, others) => {
-                all.iter_mut().zip(others).for_each(|(own, other)| raise_eight(own, word(other)))
-            }
+            (true, others) => widely(
+                #[inline(always)]
+                || raise_all(all.as_flattened_mut(), others.as_flattened()),
+            ),
             (false, _) => {
                 let mut first = 0;
                 for run in runs(sketch) {
                     let Run { value, length, .. } = run?;
                     for index in (first..first + length).take_while(|_| value > 0) {
-                        raise_eight(&mut all[index / 8], u64::from(value) << (index % 8 * 6));
+                        let (eight, others) = (&mut all[index / 8], u64::from(value) << (index % 8 * 6));
+                        let [bytes @ .., _, _] = higher(word(eight), others, TOPS[0]).to_le_bytes();
+                        *eight = bytes;
                     }
                     first += length;
                 }
@@ -253,16 +257,38 @@ fn word(eight: &Eight) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
-/// Each of eight registers becomes at least what it is in the [`word`] of others.
-#[inline]
-fn raise_eight(eight: &mut Eight, others: u64) {
-    /// The highest bit of each.
-    const HIGH: u64 = 0x8208_2082_0820;
-    let (own, differ) = (word(eight), word(eight) ^ others);
+/// Of each word of 64 bits, the highest bits of the registers that lie wholly in it. Every third word begins with a register;
+/// sixteen such periods make a loop that is worth wide instructions.
+const TOPS: [u64; 3 * 16] = {
+    let (mut tops, mut top) = ([0; _], 5);
+    while top < 64 * tops.len() {
+        tops[top / 64] |= ((top % 64 >= 5) as u64) << (top % 64);
+        top += 6;
+    }
+    tops
+};
+
+/// The higher one of each two registers whose highest bits are `tops`; all other bits are `own`.
+#[inline(always)]
+fn higher(own: u64, others: u64, tops: u64) -> u64 {
+    let (differ, lower_bits) = (own ^ others, tops - (tops >> 5));
     // Taking away the lower bits of the others borrows from no neighbour, and leaves the highest where they are not more.
-    let stay = (differ & own | !differ & ((own | HIGH) - (others & !HIGH))) & HIGH;
-    let [bytes @ .., _, _] = (others ^ differ & ((stay << 1) - (stay >> 5))).to_le_bytes();
-    *eight = bytes;
+    let give_way = !(differ & own | !differ & ((own | tops) - (others & lower_bits))) & tops;
+    own ^ differ & (give_way << 1).wrapping_sub(give_way >> 5)
+}
+
+/// Each register becomes at least what it is among others, in loops that the compiler runs on several words at once.
+#[inline(always)]
+fn raise_all(registers: &mut [u8], others: &[u8]) {
+    // One that lies in two words lies in one of those that begin four registers later.
+    for first in [0, 3] {
+        let (words, others) = (registers[first..].as_chunks_mut().0, others[first..].as_chunks().0);
+        for (words, others) in words.chunks_mut(TOPS.len()).zip(others.chunks(TOPS.len())) {
+            for ((own, other), tops) in words.iter_mut().zip(others).zip(&TOPS) {
+                *own = higher(u64::from_le_bytes(*own), u64::from_le_bytes(*other), *tops).to_le_bytes();
+            }
+        }
+    }
 }
 
 /// The halves of eight registers, their quarters and their eighths: bits of each, and where the lower ones of all pairs stand.

@@ -113,14 +113,18 @@ proptest! {
     }
 
     #[test]
-    fn dense_registers_are_merged_whatever_their_neighbours_are(parts in any::<[[u8; 12]; 3]>()) {
+    fn dense_registers_are_merged_whatever_their_neighbours_are(
+        parts in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 1..60), 2..4),
+    ) {
         let mut empty = sketch::empty();
         sketch::make_dense(&mut empty).unwrap();
-        let sketches = parts.map(|bytes| [&empty[..empty.len() - bytes.len()], &bytes].concat());
+        let (header, length) = (&empty[..sketch::HEADER_BYTES], empty.len());
+        let repeated = |bytes: &Vec<u8>| header.iter().chain(bytes.iter().cycle()).take(length).copied().collect();
+        let sketches: Vec<Vec<u8>> = parts.iter().map(repeated).collect();
         let mut registers = sketch::Registers::default();
         sketches.iter().for_each(|part| registers.absorb(part).unwrap());
         let merged = registers.to_dense(&empty);
-        for index in sketch::REGISTERS - 16..sketch::REGISTERS {
+        for index in 0..sketch::REGISTERS {
             let highest = sketches.iter().map(|part| sketch::dense_register(part, index)).max();
             prop_assert_eq!(Some(sketch::dense_register(&merged, index)), highest);
         }
