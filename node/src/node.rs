@@ -100,7 +100,7 @@ pub struct Node {
     pub stats: Stats,
     /// Which worker serves which connection.
     pub crew: Crew,
-    /// Listeners that are still to be woken.
+    /// Listeners, and clients that have waited, who are still to be woken.
     pub heralds: Heralds,
     /// What the connections of each worker do together.
     pub rounds: Rounds,

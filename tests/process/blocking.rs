@@ -24,7 +24,7 @@ fn blocked(cluster: &Cluster) -> (u64, u64) {
     (cluster.figure("blocked_clients"), cluster.figure("commands_waiting"))
 }
 
-fn wait_blocked(cluster: &Cluster, count: u64) {
+pub fn wait_blocked(cluster: &Cluster, count: u64) {
     // That a client waits is said a moment before it stands in the queue of another node.
     wait::until("all of them wait", PATIENCE, || match blocked(cluster) {
         found if found == (count, count) => Ok(()),
@@ -32,7 +32,7 @@ fn wait_blocked(cluster: &Cluster, count: u64) {
     });
 }
 
-fn item(reply: &Reply) -> String {
+pub fn item(reply: &Reply) -> String {
     reply.items().last().unwrap_or_else(|| panic!("an item, not {reply:?}")).text()
 }
 

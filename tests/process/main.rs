@@ -17,6 +17,7 @@ mod collections;
 mod command_line;
 mod copies;
 mod crew;
+mod crowds;
 mod cut_off;
 mod databases;
 mod delivery;

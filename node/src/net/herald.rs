@@ -2,20 +2,23 @@
 //!
 //! For: the other clients of their workers, who would wait until all have written; and publishers, who are still to be no
 //! faster than that writing.
-//! Not here: who gets a message (`pubsub`, `tracking`), where it waits (`outbox`).
+//! Not here: who gets a message (`pubsub`, `tracking`), where it waits (`outbox`); how those whose commands have waited
+//! come into the same line (`turnstile`).
 //!
 //! Each worker has a line of listeners who have a message and do not know it, and a task that wakes some and then yields. A
 //! publisher for many who finds others in line, at any worker, is answered when those are woken. Events,
 //! invalidations and the like cannot wait, so a listener for whom a few of them have gathered is woken out of turn.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::task::Waker;
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
 use crate::env::Tick;
-use crate::executor::lock;
+use crate::executor::{lock, worker_number};
 use crate::net::clients::Client;
 use crate::net::large::MESSAGES_BYTES;
 use crate::net::outbox::{Appended, Frame, Limits, Outbox};
@@ -31,17 +34,34 @@ const WRITE_BYTES: usize = 8 << 10;
 const PATIENCE: Duration = Duration::from_millis(400);
 
 /// The lines of all workers.
-pub struct Heralds(Box<[Herald]>);
+pub struct Heralds(Box<[Arc<Herald>]>);
 
+/// The line of one worker.
 #[derive(Default)]
-struct Herald {
-    /// A listener stands here once at most, and so does a batch.
+#[repr(align(128))] // no line of a cache is shared with that of another worker
+pub(super) struct Herald {
+    /// A listener stands here once at most, and so does a batch, and a task for each thing that it awaits.
     line: Mutex<VecDeque<Next>>,
     has_work: Notify,
+    /// Tasks that have heard without standing in line, since its last turn.
+    heard: AtomicUsize,
+    /// The same of writes.
+    written: AtomicUsize,
+}
+
+/// What a task wants its turn for. They are counted apart, or the first who hear would be the last to write.
+#[derive(Clone, Copy)]
+pub(super) enum Errand {
+    /// To learn that its waiting has ended.
+    Hear,
+    /// To write so many bytes.
+    Write(usize),
 }
 
 enum Next {
     Listener(Arc<Client>),
+    /// It counts for so many writes.
+    Task(Waker, usize),
     /// It goes on when all lines have dropped this.
     Publisher(Arc<oneshot::Sender<()>>),
 }
@@ -72,13 +92,29 @@ impl Heralds {
     /// For so many workers.
     #[must_use]
     pub fn new(workers: usize) -> Self {
-        Self((0..workers.max(1)).map(|_| Herald::default()).collect())
+        Self((0..workers.max(1)).map(|_| Arc::default()).collect())
     }
 
     /// For messages of which so much may wait for a client.
     #[must_use]
     pub fn fanout(&self, limits: Limits, now: Tick) -> Fanout<'_> {
         Fanout { heralds: self, limits, now, writes: 0, place: None }
+    }
+
+    /// That of this worker.
+    pub(super) fn here(&self) -> &Arc<Herald> {
+        &self.0[worker_number()]
+    }
+
+    /// Waits until those who stand in line now have had their turns, as long as a publisher would.
+    pub async fn catch_up(&self) {
+        let Some(place) = self.place() else { return };
+        wait_at(Some(place)).await;
+        // The last ones are only woken so far, and run before the next turn.
+        let (sender, receiver) = oneshot::channel();
+        let senders = std::iter::repeat_n(Arc::new(sender), self.0.len());
+        self.0.iter().zip(senders).for_each(|(herald, sender)| herald.add(Next::Publisher(sender)));
+        wait_at(Some(Place(receiver))).await;
     }
 
     fn place(&self) -> Option<Place> {
@@ -114,7 +150,9 @@ impl<'h> Fanout<'h> {
         }
         match appended {
             Appended::First if is_among_first => client.wake(),
-            Appended::First if !client.set_in_line(true) => self.heralds.0[client.worker()].add(client),
+            Appended::First if !client.set_in_line(true) => {
+                self.heralds.0[client.worker()].add(Next::Listener(Arc::clone(client)));
+            }
             Appended::Behind if self.place.is_none() && is_overdue(client) => client.wake(),
             _ => {}
         }
@@ -123,19 +161,38 @@ impl<'h> Fanout<'h> {
 }
 
 impl Herald {
-    fn add(&self, client: &Arc<Client>) {
+    /// May a task go on at once? Else it is woken in its turn.
+    pub(super) fn admits(&self, task: &Waker, errand: Errand) -> bool {
+        let (admitted, count) = match errand {
+            Errand::Hear => (&self.heard, 1),
+            Errand::Write(bytes) => (&self.written, writes(bytes)),
+        };
+        let before = admitted.fetch_add(count, Relaxed);
+        if before >= WRITES_MAX {
+            self.add(Next::Task(task.clone(), count));
+        } else if before + count > WRITES_MAX / 2 {
+            // Its turn begins the count anew, so those who come one by one never stand in line.
+            self.has_work.notify_one();
+        }
+        before < WRITES_MAX
+    }
+
+    fn add(&self, next: Next) {
         let mut line = lock(&self.line);
         if line.is_empty() {
             self.has_work.notify_one();
         }
-        line.push_back(Next::Listener(Arc::clone(client)));
+        line.push_back(next);
     }
 
     /// False if nobody is left.
-    fn wake_some(&self) -> bool {
-        let (mut line, mut begun) = (lock(&self.line), 0);
+    pub(super) fn wake_some(&self) -> bool {
+        self.heard.store(0, Relaxed);
+        self.written.store(0, Relaxed);
+        // Nobody is woken under the lock: that may put another one in line.
+        let (pop, mut begun) = (|| lock(&self.line).pop_front(), 0);
         while begun < WRITES_MAX
-            && let Some(next) = line.pop_front()
+            && let Some(next) = pop()
         {
             match next {
                 Next::Listener(client) => {
@@ -143,10 +200,14 @@ impl Herald {
                     client.set_in_line(false);
                     client.wake();
                 }
+                Next::Task(task, count) => {
+                    begun += count;
+                    task.wake();
+                }
                 Next::Publisher(sender) => drop(sender),
             }
         }
-        !line.is_empty()
+        !lock(&self.line).is_empty()
     }
 }
 
@@ -172,7 +233,7 @@ pub async fn wait_at(place: Option<Place>) {
     }
 }
 
-/// Wakes the listeners of a worker, on that worker, until the task is dropped.
+/// Wakes those in the line of a worker, on that worker, until the task is dropped.
 pub async fn run(node: Arc<Node>, worker: usize) {
     let herald = &node.heralds.0[worker];
     loop {

@@ -23,6 +23,7 @@ mod wake;
 mod ahead;
 pub mod outbox;
 pub mod herald;
+mod turnstile;
 pub mod hoard;
 pub mod pubsub;
 pub mod tracking;

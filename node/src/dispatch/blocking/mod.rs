@@ -359,7 +359,7 @@ impl Blocking<'_> {
         let place = Place { node: self.node, partition, era, ticket };
         let (answered, over) = tokio::select! {
             biased;
-            answered = &mut receiver => (answered, None),
+            answered = self.node.heralds.hear(&mut receiver) => (answered, None),
             over = self.ends() => {
                 drop(place);
                 // Whatever happens now has happened: it was served before, or never will be.
@@ -407,11 +407,11 @@ impl Blocking<'_> {
             forwards.send_waiting(target, self.caller.to_bytes(), token, self.is_resumed, &self.request);
         let (answers, over) = tokio::select! {
             biased;
-            answers = waiting.wait() => (answers, None),
+            answers = self.node.heralds.hear(waiting.wait()) => (answers, None),
             over = self.ends() => {
                 waiting.cancel();
                 let limit = self.node.config().limits.request_timeout;
-                let answers = tokio::time::timeout(limit, waiting.wait()).await;
+                let answers = tokio::time::timeout(limit, self.node.heralds.hear(waiting.wait())).await;
                 (answers.unwrap_or(Err(ForwardError::Unknown)), Some(over))
             }
         };

@@ -348,7 +348,7 @@ fn run_queue(
             Found::Something(reply, is_write) => {
                 // Where it took something away itself there is nothing new.
                 let elsewhere = |place: &HashPosition| *place != position;
-                places.extend(ground.effects.places().skip(before).flatten().filter(elsewhere));
+                places.extend(ground.effects.places_from(before).flatten().filter(elsewhere));
                 if let Some(waiter) = primary.waiting.remove(ticket) {
                     done.push(Run { waiter, reply, is_write });
                 }

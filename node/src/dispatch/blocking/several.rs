@@ -310,7 +310,7 @@ impl Blocking<'_> {
             let Some((at, reply)) = told.pop_front() else {
                 tokio::select! {
                     biased;
-                    next = first(&mut watchers) => told.push_back(next),
+                    next = node.heralds.hear(first(&mut watchers)) => told.push_back(next),
                     over = self.ends() => break over,
                 }
                 continue;

@@ -52,6 +52,9 @@ impl Connection {
             self.travel_light();
         }
         self.run_alone_in_room(spec, &request).await;
+        if may_wait {
+            self.node.heralds.pass(self.output.len()).await;
+        }
         self.borrow_kit();
         Ok(())
     }

@@ -228,7 +228,7 @@ impl Desk {
     }
 
     async fn wait(&self, id: u64, caller: Caller, parked: Parked) {
-        let answered = parked.receiver.await;
+        let answered = self.node.heralds.hear(parked.receiver).await;
         let was_cancelled = lock(&self.places).remove(&id).is_none();
         match answered {
             Ok(answered) => {

@@ -127,7 +127,12 @@ impl Effects {
 
     /// The position that each effect touches (`None`: all).
     pub fn places(&self) -> impl ExactSizeIterator<Item = Option<HashPosition>> {
-        self.items.iter().map(|item| item.position)
+        self.places_from(0)
+    }
+
+    /// The same without the first so many, in a time that does not depend on those.
+    pub fn places_from(&self, first: usize) -> impl ExactSizeIterator<Item = Option<HashPosition>> {
+        self.items.iter().skip(first).map(|item| item.position)
     }
 
     /// Each effect's bytes, which are none unless recording, and the position that it touches (`None`: all).

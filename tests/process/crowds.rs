@@ -1,0 +1,65 @@
+//! Hundreds of clients whose waiting ends together: they hold nobody up, and none of them loses its item.
+
+use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::resp::{Connection, request};
+use korum_tests::harness::{alone, wait};
+
+use crate::blocking::{item, wait_blocked};
+
+/// So many clients of the first node, who wait for this key.
+fn crowd(cluster: &Cluster, key: &str, count: u64) -> Vec<Connection> {
+    let member = |_| {
+        let mut member = cluster.client(0);
+        member.send(&request(&format!("BLPOP {key} 0"))).expect("sent");
+        member
+    };
+    let crowd = (0..count).map(member).collect();
+    wait_blocked(cluster, count);
+    crowd
+}
+
+#[test]
+fn others_are_served_while_hundreds_are_answered_and_each_of_those_gets_an_item() {
+    let cluster = Cluster::start_with(2, &["--threads", "1"]);
+    let (mut pusher, items) = (cluster.client(0), Vec::from_iter((1000..1400).map(|it| it.to_string())));
+    for key in [0, 1].map(|primary| cluster.key_of("q", primary)) {
+        // This thread may be without a processor for a whole round.
+        wait::so("another client is answered in between", || {
+            let mut crowd = crowd(&cluster, &key, 400);
+            pusher.send(&request(&format!("RPUSH {key} {}", items.join(" ")))).expect("sent");
+            let mut got = vec![item(&crowd[0].reply().expect("BLPOP"))];
+            assert_eq!(pusher.reply().expect("RPUSH").integer(), Some(400));
+            let left = pusher.figure("blocked_clients");
+            got.extend(crowd[1..].iter_mut().map(|member| item(&member.reply().expect("BLPOP"))));
+            got.sort();
+            assert_eq!(got, items);
+            left > 0
+        });
+    }
+}
+
+#[test]
+fn others_are_served_while_hundreds_that_wait_are_closed() {
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let mut killer = cluster.client(0);
+    wait::so("another client is answered in between", || {
+        let _crowd = crowd(&cluster, "jobs", 400);
+        killer.send(b"CLIENT KILL TYPE normal\r\nINFO clients\r\n").expect("sent");
+        assert!(killer.reply().expect("KILL").integer() >= Some(400));
+        let info = killer.reply().expect("INFO").text();
+        let left = info.lines().find_map(|line| line.strip_prefix("connected_clients:")?.parse::<u64>().ok());
+        left.expect("a number") > 100
+    });
+}
+
+#[test]
+fn a_node_that_is_stopped_answers_the_hundreds_that_it_has_just_served() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--threads", "1"]);
+    let key = cluster.key_of("q", 0);
+    let (mut crowd, mut pusher) = (crowd(&cluster, &key, 400), cluster.client(0));
+    pusher.send(format!("RPUSH {key}{}\r\nSHUTDOWN\r\n", " job".repeat(400)).as_bytes()).expect("sent");
+    for member in &mut crowd {
+        assert_eq!(item(&member.reply().expect("BLPOP")), "job");
+    }
+}
