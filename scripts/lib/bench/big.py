@@ -14,18 +14,23 @@ import time
 
 from bench import load
 from bench.report import Report, median
-from resp import Connection
+from local import Problem
+from resp import Connection, encode
 
 VALUE = b"v" * (64 << 20)
 AT_ONCE = 1000
+GATHERING_SECONDS = 5  # in which a crowd has connected and waits
+PARTS = ["data", "messages", "channels", "crowds"]
 SMALL_KEYS = 16  # that the other client asks for, in turn
-FREEING_SECONDS = 0.5  # in which the memory of what was removed goes back to the system
+FREEING_SECONDS = 0.5  # in which a server has cleared up: memory is back with the system, connections are closed
 
 
 def add_arguments(parser):
     parser.add_argument("--count", type=int, default=1_000_000, help="keys, and items of a collection")
+    parser.add_argument("--crowd", type=int, default=5000, help="clients that listen or wait")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--nodes", type=int, default=1, help="of Korum")
+    parser.add_argument("--part", choices=["all", *PARTS], default="all")
     parser.add_argument("--alone", action="store_true", help="without the other server")
 
 
@@ -37,10 +42,12 @@ def run(bench, options):
     for _ in range(options.rounds):
         for server in servers:
             load.run(nodes=server.ports, keys=options.count, in_turn=True, size=20, connections=4, pipeline=50)
-            with Connection(server.ports[0], timeout=120.0) as client:
-                for name, work in itertools.chain(steps(client, options.count), broadcasts(client, server.ports[0]),
-                                                  channels(client, server.ports[0], options.count // 5)):
-                    waits.setdefault(name, {}).setdefault(server.name, []).append(longest_wait(server.ports[0], work))
+            port = server.ports[0]
+            with Connection(port, timeout=120.0) as client:
+                parts = [steps(client, options.count), broadcasts(client, port, options.crowd),
+                         channels(client, port, options.count // 5), crowds(client, port, options.crowd)]
+                for name, work in itertools.chain(*(cases for part, cases in zip(PARTS, parts) if options.part in ("all", part))):
+                    waits.setdefault(name, {}).setdefault(server.name, []).append(longest_wait(port, work))
     rows = [[name, *(median(found[server.name]) for server in servers)] for name, found in waits.items()]
     report.table(f"the longest wait of another client's GET, ms; {options.count:,} keys, and as many items of a collection",
                  ["meanwhile", *(server.name for server in servers)], rows)
@@ -111,7 +118,7 @@ def steps(client, count):
     yield "FLUSHALL", lambda: remove("FLUSHALL")
 
 
-def broadcasts(client, port):
+def broadcasts(client, port, many):
     """The same for messages to many listeners."""
     def tell(listeners, *words):
         client.call(*words)
@@ -119,10 +126,10 @@ def broadcasts(client, port):
             listener.read()
 
     short, news = VALUE[:100], [["SUBSCRIBE", "news"]]
-    cases = [("PUBLISH of 100 B", 5000, news, ["PUBLISH", "news", short]),
-             ("PUBLISH of 1 MB", 500, news, ["PUBLISH", "news", VALUE[:1_000_000]]),
-             ("a script's message", 5000, news, ["EVAL", "return redis.call('PUBLISH', 'news', ARGV[1])", 1, "hot", short]),
-             ("an invalidation", 5000, [["HELLO", 3], ["CLIENT", "TRACKING", "ON"], ["GET", "hot"]], ["SET", "hot", short])]
+    cases = [("PUBLISH of 100 B", many, news, ["PUBLISH", "news", short]),
+             ("PUBLISH of 1 MB", many // 10, news, ["PUBLISH", "news", VALUE[:1_000_000]]),
+             ("a script's message", many, news, ["EVAL", "return redis.call('PUBLISH', 'news', ARGV[1])", 1, "hot", short]),
+             ("an invalidation", many, [["HELLO", 3], ["CLIENT", "TRACKING", "ON"], ["GET", "hot"]], ["SET", "hot", short])]
     for name, count, greetings, words in cases:
         with contextlib.ExitStack() as stack:
             listeners = [stack.enter_context(Connection(port, timeout=120.0)) for _ in range(count)]
@@ -152,6 +159,53 @@ def channels(client, port, count):
         yield "UNSUBSCRIBE of all", lambda: change("UNSUBSCRIBE")
         change("SUBSCRIBE", *names)
         yield "their listener closes", close
+
+
+def crowds(client, port, many):
+    """The same for many clients whose waiting ends together."""
+    @contextlib.contextmanager
+    def waiting(request):
+        with contextlib.ExitStack() as stack:
+            crowd = [stack.enter_context(Connection(port, timeout=120.0)) for _ in range(many)]
+            for member in crowd:
+                member.call("AUTH", "crowd", "any")
+                member.send(encode(request()))
+            late = time.monotonic() + GATHERING_SECONDS
+            while f"blocked_clients:{many}".encode() not in client.call("INFO", "clients"):
+                if time.monotonic() > late:
+                    raise Problem(f"{many} clients did not come to wait together; try a smaller --crowd")
+                time.sleep(0.01)
+            time.sleep(FREEING_SECONDS)
+            yield crowd
+        time.sleep(FREEING_SECONDS)
+
+    def serve(crowd, *words):
+        client.call(*words)
+        for member in reversed(crowd):  # the last one first: reading would take a processor meanwhile
+            member.read()
+
+    def leave(crowd):
+        for member in crowd:
+            member.socket.shutdown(socket.SHUT_RDWR)
+        time.sleep(FREEING_SECONDS)
+
+    def jobs():
+        return ["BLPOP", "jobs", 0]
+
+    client.call("ACL", "SETUSER", "crowd", "on", "nopass", "+@all", "~*")
+    with waiting(lambda: ["XREAD", "BLOCK", 0, "STREAMS", "feed", "$"]) as crowd:
+        yield f"XADD for {many} in XREAD", lambda: serve(crowd, "XADD", "feed", "*", "field", VALUE[:100])
+    with waiting(jobs) as crowd:
+        yield f"RPUSH for {many} in BLPOP", lambda: serve(crowd, "RPUSH", "jobs", *range(many))
+    with waiting(lambda: ["BRPOP", "urgent", "jobs", "later", 0]) as crowd:
+        yield "the same in BRPOP of three slots", lambda: serve(crowd, "RPUSH", "jobs", *range(many))
+    end = time.monotonic() + GATHERING_SECONDS
+    with waiting(lambda: ["BLPOP", "jobs", f"{max(end - time.monotonic(), 0.001):.3f}"]) as crowd:
+        yield "their time is over", lambda: serve(crowd, "PING")
+    with waiting(jobs) as crowd:
+        yield "they close", lambda: leave(crowd)
+    with waiting(jobs):
+        yield "CLIENT KILL of them", lambda: (client.call("CLIENT", "KILL", "USER", "crowd"), time.sleep(FREEING_SECONDS))
 
 
 def longest_wait(port, work):

@@ -130,6 +130,10 @@ class Runs(unittest.TestCase):
         _, told = self.script("queues", "--rounds", 1, "--jobs", 20, "--waiting", 1, 5)
         self.assertEqual([row[1] for row in told["tables"][0]["rows"]], [1, 5] * 4)
 
+    def test_big(self):
+        _, told = self.script("big", "--part", "crowds", "--crowd", 100, "--count", 100, "--rounds", 1, "--alone")
+        self.assertEqual([row[1] > 0 for row in told["tables"][0]["rows"]], [True] * 6)
+
     def test_full(self):
         _, told = self.script("full", "--limit", 6, "--sizes", 4000, "--rounds", 1, "--seconds", 0.1)
         [row] = told["tables"][0]["rows"]
