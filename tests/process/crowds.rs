@@ -2,7 +2,7 @@
 
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::{Connection, request};
-use korum_tests::harness::{alone, wait};
+use korum_tests::harness::wait;
 
 use crate::blocking::{item, wait_blocked};
 
@@ -54,7 +54,6 @@ fn others_are_served_while_hundreds_that_wait_are_closed() {
 
 #[test]
 fn a_node_that_is_stopped_answers_the_hundreds_that_it_has_just_served() {
-    let _alone = alone();
     let cluster = Cluster::start_with(2, &["--threads", "1"]);
     let key = cluster.key_of("q", 0);
     let (mut crowd, mut pusher) = (crowd(&cluster, &key, 400), cluster.client(0));

@@ -297,7 +297,8 @@ impl Batch {
         }
         let position = Position { era: primary.era, sequence: partition.history.sequence() };
         self.operations.push(Operation { command, partition: id, position, is_write });
-        waited.into_iter().for_each(|one| one.answer(primary, position, self.run));
+        let is_confirmed = !waited.is_empty() && node.leased_run_at(node.clock().now()) == self.run;
+        waited.into_iter().for_each(|one| one.answer(primary, position, self.run, is_confirmed));
         (self.executed_by, self.is_confirmed) = (self.run, false);
         if !has_effects && !is_command_write && spec.id != CommandId::KorumWatch {
             guard.spare_the_count();

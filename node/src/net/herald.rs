@@ -106,17 +106,6 @@ impl Heralds {
         &self.0[worker_number()]
     }
 
-    /// Waits until those who stand in line now have had their turns, as long as a publisher would.
-    pub async fn catch_up(&self) {
-        let Some(place) = self.place() else { return };
-        wait_at(Some(place)).await;
-        // The last ones are only woken so far, and run before the next turn.
-        let (sender, receiver) = oneshot::channel();
-        let senders = std::iter::repeat_n(Arc::new(sender), self.0.len());
-        self.0.iter().zip(senders).for_each(|(herald, sender)| herald.add(Next::Publisher(sender)));
-        wait_at(Some(Place(receiver))).await;
-    }
-
     fn place(&self) -> Option<Place> {
         let mut ends = None;
         for mut line in self.0.iter().map(|herald| lock(&herald.line)).filter(|line| !line.is_empty()) {

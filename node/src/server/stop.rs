@@ -116,8 +116,6 @@ pub(super) async fn take_part(node: &Node) {
 pub(super) async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
     node.stop_executing();
     let is_settled = timeout(SETTLE_WAIT, settled(node)).await.is_ok();
-    // Who was served while waiting needs the lease to say so.
-    node.heralds.catch_up().await;
     node.cluster().stop_serving();
     // A worker may have been in the middle of a batch.
     if is_settled && timeout(LAST_WRITES_WAIT, settled(node)).await.is_ok() {

@@ -189,10 +189,10 @@ impl Batch {
         self.begin(node);
         self.open(0..0, caller);
         self.out.append(&answered.reply);
-        let Answered { position, is_write, waits, run, .. } = answered;
+        let Answered { position, is_write, waits, run, is_confirmed, .. } = answered;
         self.operations.push(Operation { command: 0, partition, position, is_write });
         self.waits = waits;
-        (self.executed_by, self.is_confirmed) = (run, false);
+        (self.executed_by, self.is_confirmed) = (run, is_confirmed);
     }
 }
 

@@ -153,6 +153,8 @@ pub struct Answered {
     pub waits: Waits,
     /// Under whose lease it was executed.
     pub run: Option<Incarnation>,
+    /// That lease still held afterwards. Its task may look much later, when the node has begun to leave.
+    pub is_confirmed: bool,
 }
 
 /// Where a command waits.
@@ -419,12 +421,13 @@ impl Waiter {
 
 impl Run {
     /// Hands the reply on, once the step is numbered.
-    pub fn answer(self, primary: &Primary, position: Position, run: Option<Incarnation>) {
+    pub fn answer(self, primary: &Primary, position: Position, run: Option<Incarnation>, is_confirmed: bool) {
         let mut waits = Waits::default();
         if self.waiter.caller.is_strong {
             primary.settlement(&mut waits);
         }
-        let answered = Answered { reply: self.reply, position, is_write: self.is_write, waits, run };
+        let answered =
+            Answered { reply: self.reply, position, is_write: self.is_write, waits, run, is_confirmed };
         // Whoever waited is gone since a moment ago: the answer is lost with the connection, as any other.
         let _ = self.waiter.sender.send(answered);
     }
