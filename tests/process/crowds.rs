@@ -1,15 +1,17 @@
 //! Hundreds of clients whose waiting ends together: they hold nobody up, and none of them loses its item.
 
+use std::time::Duration;
+
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::{Connection, request};
 use korum_tests::harness::wait;
 
 use crate::blocking::{item, wait_blocked};
 
-/// So many clients of the first node, who wait for this key.
-fn crowd(cluster: &Cluster, key: &str, count: u64) -> Vec<Connection> {
+/// So many clients of a node, who wait for this key.
+fn crowd(cluster: &Cluster, node: usize, key: &str, count: u64) -> Vec<Connection> {
     let member = |_| {
-        let mut member = cluster.client(0);
+        let mut member = cluster.client(node);
         member.send(&request(&format!("BLPOP {key} 0"))).expect("sent");
         member
     };
@@ -25,7 +27,7 @@ fn others_are_served_while_hundreds_are_answered_and_each_of_those_gets_an_item(
     for key in [0, 1].map(|primary| cluster.key_of("q", primary)) {
         // This thread may be without a processor for a whole round.
         wait::so("another client is answered in between", || {
-            let mut crowd = crowd(&cluster, &key, 400);
+            let mut crowd = crowd(&cluster, 0, &key, 400);
             pusher.send(&request(&format!("RPUSH {key} {}", items.join(" ")))).expect("sent");
             let mut got = vec![item(&crowd[0].reply().expect("BLPOP"))];
             assert_eq!(pusher.reply().expect("RPUSH").integer(), Some(400));
@@ -43,7 +45,7 @@ fn others_are_served_while_hundreds_that_wait_are_closed() {
     let cluster = Cluster::start_with(1, &["--threads", "1"]);
     let mut killer = cluster.client(0);
     wait::so("another client is answered in between", || {
-        let _crowd = crowd(&cluster, "jobs", 400);
+        let _crowd = crowd(&cluster, 0, "jobs", 400);
         killer.send(b"CLIENT KILL TYPE normal\r\nINFO clients\r\n").expect("sent");
         assert!(killer.reply().expect("KILL").integer() >= Some(400));
         let info = killer.reply().expect("INFO").text();
@@ -56,9 +58,28 @@ fn others_are_served_while_hundreds_that_wait_are_closed() {
 fn a_node_that_is_stopped_answers_the_hundreds_that_it_has_just_served() {
     let cluster = Cluster::start_with(2, &["--threads", "1"]);
     let key = cluster.key_of("q", 0);
-    let (mut crowd, mut pusher) = (crowd(&cluster, &key, 400), cluster.client(0));
+    let (mut crowd, mut pusher) = (crowd(&cluster, 0, &key, 400), cluster.client(0));
     pusher.send(format!("RPUSH {key}{}\r\nSHUTDOWN\r\n", " job".repeat(400)).as_bytes()).expect("sent");
     for member in &mut crowd {
         assert_eq!(item(&member.reply().expect("BLPOP")), "job");
+    }
+}
+
+#[test]
+fn a_node_that_is_stopped_waits_for_a_script_that_holds_up_the_answers_to_another_node() {
+    for count in [10, 400] {
+        let mut cluster = Cluster::start_with(2, &["--threads", "1", "--lua-time-limit", "1500"]);
+        let key = cluster.key_of("q", 0);
+        let (mut crowd, mut pusher) = (crowd(&cluster, 1, &key, count), cluster.client(0));
+        let mut other = cluster.client(0);
+        other.patience(Duration::from_millis(150)).expect("a timeout");
+        let requests =
+            format!("RPUSH {key}{}\r\nEVAL \"while true do end\" 0\r\n", " job".repeat(count as usize));
+        pusher.send(requests.as_bytes()).expect("sent");
+        wait::so("the script runs", || other.call("PING").is_err());
+        assert!(cluster.terminate(0));
+        for member in &mut crowd {
+            assert_eq!(item(&member.reply().expect("BLPOP")), "job");
+        }
     }
 }

@@ -106,6 +106,14 @@ impl Heralds {
         &self.0[worker_number()]
     }
 
+    /// Returns when each worker has had a turn, and has woken all who stand in its line now.
+    pub async fn catch_up(&self) {
+        let (sender, reached) = oneshot::channel();
+        let senders = std::iter::repeat_n(Arc::new(sender), self.0.len());
+        self.0.iter().zip(senders).for_each(|(herald, sender)| herald.add(Next::Publisher(sender)));
+        let _ = reached.await;
+    }
+
     fn place(&self) -> Option<Place> {
         let mut ends = None;
         for mut line in self.0.iter().map(|herald| lock(&herald.line)).filter(|line| !line.is_empty()) {

@@ -15,6 +15,8 @@ use crate::cluster::liveness::Why;
 use crate::node::Node;
 use crate::replication::primary::Waits;
 
+/// Longest time for a script to end, if scripts may take so long; the node serves on meanwhile.
+const SCRIPT_WAIT: Duration = Duration::from_secs(5);
 /// Longest time, when a node leaves, for what it executed to be acknowledged by the other holders.
 const SETTLE_WAIT: Duration = Duration::from_millis(500);
 /// The same for what was still executed meanwhile.
@@ -114,6 +116,9 @@ pub(super) async fn take_part(node: &Node) {
 /// Lets others take over without an error on any client port: what was executed here is settled and answered, what
 /// was not waits, and is forwarded as soon as the map names another primary. False if nobody else has some of it.
 pub(super) async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
+    // A script may hold up answers, for which others wait only `LAST_WORDS` once this node is down in the map.
+    let script = node.config().limits.lua_time_limit.min(SCRIPT_WAIT);
+    let _ = timeout(script + SETTLE_WAIT, node.heralds.catch_up()).await;
     node.stop_executing();
     let is_settled = timeout(SETTLE_WAIT, settled(node)).await.is_ok();
     node.cluster().stop_serving();
