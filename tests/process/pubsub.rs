@@ -69,7 +69,7 @@ fn channels(count: usize) -> Vec<String> {
 fn thousands_of_subscriptions_in_a_pipeline_are_answered_as_a_few_are() {
     let cluster = Cluster::start(2);
     // Steps are of 1024: one ends with the names, and one behind them.
-    let (names, mut client, mut other) = (channels(5 * 1024), cluster.client(0), cluster.client(1));
+    let (names, mut client) = (channels(5 * 1024), cluster.client(0));
     let (front, back) = names.split_at(2 * 1024 + 1);
     let all = format!("SUBSCRIBE {}", names.join(" "));
     client.send(&[request("PSUBSCRIBE none*"), request(&all), request("PING")].concat()).expect("sent");
@@ -78,10 +78,10 @@ fn thousands_of_subscriptions_in_a_pipeline_are_answered_as_a_few_are() {
     assert_eq!(client.reply().expect("PING").items()[0].text(), "pong");
 
     let _both = listener(cluster.nodes[1].client, "SUBSCRIBE user:000007");
-    assert_eq!(
-        Vec::from_iter(ask(&mut other, "PUBSUB CHANNELS user:*").items().iter().map(Reply::text)),
-        names
-    );
+    for node in [0, 1] {
+        let listed = ask(&mut cluster.client(node), "PUBSUB CHANNELS user:*");
+        assert_eq!(Vec::from_iter(listed.items().iter().map(Reply::text)), names);
+    }
 
     let some = format!("UNSUBSCRIBE {}", front.join(" "));
     client.send(&[&some, "UNSUBSCRIBE", "PING"].map(request).concat()).expect("sent");

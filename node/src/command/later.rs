@@ -14,7 +14,7 @@ use crate::store::keyspace::Place;
 use crate::store::{Collection, ValueRef};
 
 /// Items from which on an answer is put off: what is shorter is written within a millisecond.
-const ITEMS_MIN: usize = 4096;
+pub(super) const ITEMS_MIN: usize = 4096;
 /// The same, bytes that are copied.
 const BYTES_MIN: usize = 1 << 20;
 
@@ -31,6 +31,14 @@ impl fmt::Debug for Later {
 }
 
 impl Later {
+    /// What `write` will answer in this protocol.
+    pub(super) fn of(
+        version: ProtocolVersion,
+        write: impl FnOnce(&mut ReplyWriter<'_>) + Send + 'static,
+    ) -> Self {
+        Self { version, write: Box::new(write) }
+    }
+
     /// Writes it.
     #[must_use]
     pub fn write(self) -> Rope {
@@ -66,7 +74,7 @@ impl<'a> Call<'a> {
     /// Has the answer written later, if that is possible.
     pub(super) fn put_off(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>) + Send + 'static) {
         match &mut self.later {
-            Some(later) => **later = Some(Later { version: self.reply.version(), write: Box::new(write) }),
+            Some(later) => **later = Some(Later::of(self.reply.version(), write)),
             None => write(&mut self.reply),
         }
     }
@@ -95,8 +103,8 @@ impl<C: Collection + Send + 'static> Reading<'_, '_, C> {
         let shared = self.found.filter(|_| is_much && self.later.is_some()).and_then(share);
         match (self.later, shared) {
             (Some(later), Some(shared)) => {
-                let write = Box::new(move |reply: &mut ReplyWriter<'_>| write(Some(shared.view()), reply));
-                *later = Some(Later { version: self.reply.version(), write });
+                *later =
+                    Some(Later::of(self.reply.version(), move |reply| write(Some(shared.view()), reply)));
             }
             _ => write(self.found, self.reply),
         }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use korum_protocol::command::{CommandId, CommandSpec};
 use korum_protocol::resp::{Args, ProtocolVersion, Reply, ReplyDecoder, ReplyWriter};
+use korum_protocol::rope::Rope;
 
+use super::later::{ITEMS_MIN, Later};
 use super::subcommand;
 use crate::net::clients::{Client, Flag};
 use crate::net::pubsub::{Counts, Hub, Topic};
@@ -141,7 +143,7 @@ pub fn pubsub(spec: &CommandSpec, args: Args<'_>, hub: &Hub, reply: &mut ReplyWr
             if args.len() > 3 {
                 return too_many(args, reply);
             }
-            hub.write_active(topic_of(spec.id), args.get(2), reply);
+            listing(spec, args, hub)(reply);
         }
         CommandId::PubSubNumsub | CommandId::PubSubShardnumsub => {
             reply.array(2 * args.tail(2).len());
@@ -156,8 +158,30 @@ pub fn pubsub(spec: &CommandSpec, args: Args<'_>, hub: &Hub, reply: &mut ReplyWr
     }
 }
 
+/// The answer of [`pubsub`], if it is a list of so many channels that others would wait for it.
+#[must_use]
+pub fn long_list(spec: &CommandSpec, args: Args<'_>, hub: &Hub, version: ProtocolVersion) -> Option<Later> {
+    let lists =
+        matches!(spec.id, CommandId::PubSubChannels | CommandId::PubSubShardchannels) && args.len() <= 3;
+    (lists && hub.len(topic_of(spec.id)) >= ITEMS_MIN).then(|| Later::of(version, listing(spec, args, hub)))
+}
+
+/// What lists the channels as they are now, whenever it is called.
+fn listing(
+    spec: &CommandSpec,
+    args: Args<'_>,
+    hub: &Hub,
+) -> impl FnOnce(&mut ReplyWriter<'_>) + Send + use<> {
+    let (active, pattern) = (hub.active(topic_of(spec.id)), args.get(2).map(<[u8]>::to_vec));
+    move |reply| {
+        let names = active.matching(pattern.as_deref());
+        reply.array(names.len());
+        names.iter().for_each(|name| reply.bulk(name));
+    }
+}
+
 /// What several nodes have answered to `PUBSUB CHANNELS` or `SHARDCHANNELS`, in RESP2, as one reply: each name once.
-pub fn united(replies: Vec<BytesMut>, reply: &mut ReplyWriter<'_>) {
+pub fn united(replies: Vec<Rope>, reply: &mut ReplyWriter<'_>) {
     let arrays: Vec<Reply> = decoded(replies).collect();
     let names: BTreeSet<_> = arrays.iter().flat_map(items).filter_map(Reply::as_bytes).collect();
     reply.array(names.len());
@@ -165,7 +189,7 @@ pub fn united(replies: Vec<BytesMut>, reply: &mut ReplyWriter<'_>) {
 }
 
 /// The same of another `PUBSUB …`: numbers added up.
-pub fn added_up(spec: &CommandSpec, args: Args<'_>, replies: Vec<BytesMut>, reply: &mut ReplyWriter<'_>) {
+pub fn added_up(spec: &CommandSpec, args: Args<'_>, replies: Vec<Rope>, reply: &mut ReplyWriter<'_>) {
     let decoded = decoded(replies);
     match spec.id {
         CommandId::PubSubNumsub | CommandId::PubSubShardnumsub => {
@@ -184,8 +208,12 @@ pub fn added_up(spec: &CommandSpec, args: Args<'_>, replies: Vec<BytesMut>, repl
     }
 }
 
-fn decoded(replies: Vec<BytesMut>) -> impl Iterator<Item = Reply> {
-    replies.into_iter().filter_map(|mut bytes| ReplyDecoder::new().decode(&mut bytes).ok().flatten())
+fn decoded(replies: Vec<Rope>) -> impl Iterator<Item = Reply> {
+    replies.into_iter().filter_map(|reply| {
+        let mut bytes = BytesMut::new();
+        reply.copy_to(&mut bytes);
+        ReplyDecoder::new().decode(&mut bytes).ok().flatten()
+    })
 }
 
 fn items(reply: &Reply) -> &[Reply] {

@@ -31,8 +31,8 @@ use super::parts::Combine;
 use super::route::{NOT_SERVED, Port, Route, moved, route};
 use super::transaction::{self, Transaction};
 use crate::admin::stats::Counter;
-use crate::command::pubsub;
 use crate::command::unit::put_word;
+use crate::command::{Later, pubsub};
 use crate::env::Tick;
 use crate::executor::{aside_if, worker_number};
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
@@ -188,6 +188,12 @@ impl Batch {
         self.has_published() && (pubsub::subscription(spec.id).is_some() || runs_script() || has_events())
     }
 
+    /// Leaves a place for the reply of the command opened last. Its task is never sent, so its partition means nothing.
+    fn answer_later(&mut self, spec: &'static CommandSpec, later: Later) {
+        self.means.later = Some(later);
+        self.put_off(spec, 0);
+    }
+
     /// Adds what other nodes have counted.
     pub(super) fn count_receivers(&mut self, published: &[Published], counts: &[i64]) {
         for (it, count) in published.iter().zip(counts) {
@@ -212,7 +218,10 @@ impl Batch {
             id if pubsub::subscription(id).is_some() => {
                 self.reply(caller.version).error("ERR subscriptions are not forwarded");
             }
-            _ => pubsub::pubsub(spec, *args, &node.clients.hub, &mut self.reply(caller.version)),
+            _ => match pubsub::long_list(spec, *args, &node.clients.hub, caller.version) {
+                None => pubsub::pubsub(spec, *args, &node.clients.hub, &mut self.reply(caller.version)),
+                Some(list) => self.answer_later(spec, list),
+            },
         }
     }
 }
@@ -327,38 +336,45 @@ pub(super) async fn ask(
     caller: Caller,
     out: &mut Rope,
 ) {
-    let (hub, version) = (&node.clients.hub, caller.version);
+    let version = caller.version;
     let is_local = caller.port != Port::Client || spec.id == CommandId::PubSubHelp;
     let lists = matches!(spec.id, CommandId::PubSubChannels | CommandId::PubSubShardchannels);
     if is_local || lists && args.len() > 3 {
-        return pubsub::pubsub(spec, *args, hub, &mut ReplyWriter::holding(out, version));
+        return out.append(&ask_here(node, spec, args, version).await);
     }
     let mut request = Rope::new();
     encode_header(b'*', args.len(), request.copied_mut());
     for word in args.iter() {
         put_word(word, &mut request);
     }
-    let mut mine = BytesMut::new();
-    pubsub::pubsub(spec, *args, hub, &mut ReplyWriter::new(&mut mine, ProtocolVersion::Resp2));
+    let mine = ask_here(node, spec, args, ProtocolVersion::Resp2).await;
     let told = tell(node, &request, 1, node.clock().now() + PEERS_WAIT).await;
     let mut replies = vec![mine];
     for answer in told.into_iter().flatten() {
         if let Answer::Reply(answer) = answer {
-            let mut bytes = BytesMut::new();
-            answer.copy_to(&mut bytes);
-            replies.push(bytes);
+            replies.push(answer);
         }
     }
     if !lists {
         return pubsub::added_up(spec, *args, replies, &mut ReplyWriter::holding(out, version));
     }
-    let are_many = replies.iter().map(BytesMut::len).sum::<usize>() > UNITED_BYTES_MAX;
+    let are_many = replies.iter().map(Rope::len).sum::<usize>() > UNITED_BYTES_MAX;
     let unite = move || {
         let mut names = BytesMut::new();
         pubsub::united(replies, &mut ReplyWriter::new(&mut names, version));
         names.freeze()
     };
     out.push(aside_if(are_many, unite).await);
+}
+
+/// `PUBSUB …` of this node alone.
+async fn ask_here(node: &Node, spec: &CommandSpec, args: &Args<'_>, version: ProtocolVersion) -> Rope {
+    if let Some(list) = pubsub::long_list(spec, *args, &node.clients.hub, version) {
+        return aside_if(true, move || list.write()).await;
+    }
+    let mut reply = Rope::new();
+    pubsub::pubsub(spec, *args, &node.clients.hub, &mut ReplyWriter::holding(&mut reply, version));
+    reply
 }
 
 #[cfg(test)]

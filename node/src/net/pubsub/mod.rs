@@ -25,7 +25,7 @@ use super::herald::Fanout;
 use super::outbox::Frame;
 use super::session::PortKind;
 
-pub use registry::{Counts, Full, Registry, Topic};
+pub use registry::{Active, Counts, Full, Registry, Topic};
 
 /// Subscriptions that begin or end before others get their turn: about a millisecond.
 pub const STEP: usize = 1024;
@@ -138,12 +138,9 @@ impl Hub {
         self.read().names(client.id, topic).take(most).cloned().collect()
     }
 
-    /// Answers with the names that anybody listens to, if they match.
-    pub fn write_active(&self, topic: Topic, pattern: Option<&[u8]>, reply: &mut ReplyWriter<'_>) {
-        let registry = self.read();
-        let names = registry.active(topic, pattern);
-        reply.array(names.len());
-        names.iter().for_each(|name| reply.bulk(name));
+    /// The names that anybody listens to now.
+    pub fn active(&self, topic: Topic) -> Active<Arc<Client>> {
+        self.read().active(topic)
     }
 
     /// How many listen to exactly this.

@@ -4,6 +4,7 @@
 //! Not here: messages and how they are handed over (`super`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use korum_protocol::command::glob;
@@ -85,20 +86,22 @@ type Names<S> = Members<Vec<(Bytes, Listeners<S>)>>;
 #[derive(Clone, Debug)]
 struct Listeners<S> {
     one: (u64, S),
-    others: BTreeMap<u64, S>,
+    /// Shared, or a change beside an [`Active`] would copy the listeners of hundreds of names.
+    others: Option<Arc<BTreeMap<u64, S>>>,
 }
 
-impl<S> Listeners<S> {
+impl<S: Clone> Listeners<S> {
     fn iter(&self) -> impl Iterator<Item = &S> {
-        std::iter::once(&self.one.1).chain(self.others.values())
+        std::iter::once(&self.one.1).chain(self.others.iter().flat_map(|others| others.values()))
     }
 
     /// Removes one of them; false if it is the last, which goes with its name.
     fn remove(&mut self, id: u64) -> bool {
+        let Some(others) = self.others.as_mut().map(Arc::make_mut) else { return false };
         if self.one.0 != id {
-            return self.others.remove(&id).is_some();
+            return others.remove(&id).is_some();
         }
-        self.others.pop_first().map(|next| self.one = next).is_some()
+        others.pop_first().map(|next| self.one = next).is_some()
     }
 }
 
@@ -138,10 +141,10 @@ impl<S: Clone> Registry<S> {
         // One copy of the name for all who listen to it.
         let topics = &mut self.topics[topic as usize];
         let index = if let Some(index) = topics.find(name) {
-            topics.value_mut(index).others.insert(id, client.clone());
+            Arc::make_mut(topics.value_mut(index).others.get_or_insert_default()).insert(id, client.clone());
             index
         } else {
-            let listeners = Listeners { one: (id, client.clone()), others: BTreeMap::new() };
+            let listeners = Listeners { one: (id, client.clone()), others: None };
             topics.push((Bytes::copy_from_slice(name), listeners))
         };
         let name = topics.item(index).0.clone();
@@ -224,7 +227,8 @@ impl<S: Clone> Registry<S> {
     /// How many those are.
     #[must_use]
     pub fn count(&self, topic: Topic, name: &[u8]) -> usize {
-        self.find(topic, name).map_or(0, |listeners| 1 + listeners.others.len())
+        self.find(topic, name)
+            .map_or(0, |listeners| 1 + listeners.others.as_ref().map_or(0, |others| others.len()))
     }
 
     /// The patterns that match a channel, each with its listeners.
@@ -244,17 +248,28 @@ impl<S: Clone> Registry<S> {
         self.topics[topic as usize].len()
     }
 
-    /// The names that anybody listens to, if they match.
+    /// The names that anybody listens to now. They are shared, not copied.
     #[must_use]
-    pub fn active(&self, topic: Topic, pattern: Option<&[u8]>) -> Vec<&[u8]> {
-        let names = self.topics[topic as usize].items().map(|(name, _)| &name[..]);
-        names.filter(|name| pattern.is_none_or(|pattern| glob::matches(pattern, name))).collect()
+    pub fn active(&self, topic: Topic) -> Active<S> {
+        Active(self.topics[topic as usize].clone())
     }
 
     /// All who listen to a kind, with what they listen to.
     pub fn each(&self, topic: Topic) -> impl Iterator<Item = (&Bytes, &S)> {
         let topics = self.topics[topic as usize].items();
         topics.flat_map(|(name, listeners)| listeners.iter().map(move |client| (name, client)))
+    }
+}
+
+/// The names that anybody listened to at one moment, to be read while subscriptions change.
+pub struct Active<S>(Names<S>);
+
+impl<S: Clone> Active<S> {
+    /// Those that match.
+    #[must_use]
+    pub fn matching(&self, pattern: Option<&[u8]>) -> Vec<&[u8]> {
+        let names = self.0.items().map(|(name, _)| &name[..]);
+        names.filter(|name| pattern.is_none_or(|pattern| glob::matches(pattern, name))).collect()
     }
 }
 
@@ -326,7 +341,7 @@ mod tests {
                     let names: BTreeSet<&str> =
                         model.iter().filter(|it| it.1 == topic as usize).map(|it| it.2).collect();
                     prop_assert_eq!(registry.len(topic), names.len());
-                    prop_assert_eq!(registry.active(topic, None).len(), names.len());
+                    prop_assert_eq!(registry.active(topic).matching(None).len(), names.len());
                 }
                 let matching: usize = registry.matching(b"ab").map(|(_, listeners)| listeners.count()).sum();
                 let expected = model.iter().filter(|it| it.1 == 1 && ["ab", "a*", "*", "?b"].contains(&it.2)).count();
