@@ -125,8 +125,8 @@ impl Cost {
             ZDiffStore => Self::Sets(Operation::Difference, ORDERED),
             SInterCard | SInterStore | ZInterCard => Self::Sets(Operation::Intersection, ITEM),
             ZInterStore => Self::Sets(Operation::Intersection, ORDERED),
-            SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XGroupDestroy
-            | XGroupDelConsumer | GeoSearchStore => Self::Items(ITEM),
+            SPop | LPop | RPop | LMPop | BlMPop | XRead | XPending | XInfoStream | XInfoGroups
+            | XInfoConsumers | XGroupDestroy | XGroupDelConsumer | GeoSearchStore => Self::Items(ITEM),
             ZPopMin | ZPopMax | BzPopMin | BzPopMax | ZMPop | BzMPop | ZRemRangeByRank | ZRemRangeByScore
             | ZRemRangeByLex | ZRangeStore | XReadGroup | XAutoClaim => Self::Items(ORDERED),
             LPos | LRem | LInsert => Self::Search,
@@ -282,9 +282,13 @@ impl Prospect<'_> {
                 ITEM
             }
             Cost::Values(each) => self.sum(|_, value| whole(value, each)),
-            Cost::Items(each) => {
-                self.sum(|at, value| self.items(at, value).saturating_mul(each + value.copied_bytes_each()))
-            }
+            Cost::Items(each) => self.sum(|at, value| {
+                let records =
+                    Stream::of(value).map_or(0, |it| stream::records_of(self.spec.id, args, at, it));
+                self.items(at, value)
+                    .saturating_mul(each + value.copied_bytes_each())
+                    .saturating_add(records * ITEM)
+            }),
             Cost::Sorting => {
                 let gets = args.iter().filter(|word| is(word, "get")).count();
                 let unseen = gets * self.keyspace.table_bytes().min(PARTITION_BYTES_MIN);
@@ -308,8 +312,9 @@ impl Prospect<'_> {
             }
             Cost::Carried => match self.value(1) {
                 Some(ValueRef::String(_)) | None => 0,
-                // It is shared.
-                Some(value) if !self.is_followed && value.state_bytes() >= LARGE_VALUE_BYTES => 0,
+                Some(value) if !self.is_followed && value.state_bytes() >= LARGE_VALUE_BYTES => {
+                    value.unshared_bytes()
+                }
                 Some(value) => whole(value, ITEM),
             },
             Cost::Edit if self.is_small() => args.bytes() + end_of(self.spec.id, args, 0),

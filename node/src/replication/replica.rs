@@ -177,7 +177,8 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
             keyspace.edit_bytes(key, |_| offset.saturating_add(bytes.len()))
         }
         Effect::Carried { from, stays: true, .. } => {
-            keyspace.peek(from, 0).map_or(0, |entry| entry.value().items() * CLONED_NANOS)
+            let value = keyspace.peek(from, 0).map(|entry| entry.value());
+            value.map_or(0, |value| value.items() * CLONED_NANOS + value.unshared_bytes())
         }
         Effect::Change { key, change: change @ (Change::List(_) | Change::Stream(_)) } => {
             keyspace.peek(key, 0).map_or(0, |entry| nanos_of(change, entry.value()))

@@ -209,6 +209,16 @@ impl<'a> ValueRef<'a> {
         }
     }
 
+    /// No less than what a clone of a large one has to copy, bytes: of a stream all but its entries, above all its groups.
+    #[must_use]
+    pub fn unshared_bytes(self) -> usize {
+        if let Self::Stream(stream) = self {
+            stream.heap_bytes().saturating_sub(stream.item_bytes())
+        } else {
+            0
+        }
+    }
+
     /// Fields, members, items or entries, hidden ones included; a string is one.
     #[must_use]
     pub fn items(self) -> usize {

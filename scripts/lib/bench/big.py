@@ -100,7 +100,14 @@ def steps(client, count):
     yield "DEL of that list", lambda: remove("DEL", "list")
     yield "XADD of such items, pipelines of 1000", lambda: [client.pipeline([["XADD", "log", "*", "field", VALUE[:100]]] * AT_ONCE)
                                                             for _ in range(0, count, AT_ONCE)]
-    yield "DEL of that stream", lambda: remove("DEL", "log")
+    client.call("XGROUP", "CREATE", "log", "all", 0)
+    yield "XREADGROUP of them, 1000 at a time", lambda: [client.call("XREADGROUP", "GROUP", "all", "one", "COUNT", AT_ONCE, "STREAMS", "log", ">")
+                                                         for _ in range(0, count, AT_ONCE)]
+    yield "COPY of that stream, all pending", lambda: client.call("COPY", "log", "{log}copy")
+    for first in range(0, count // 5, AT_ONCE):
+        client.pipeline([["XGROUP", "CREATECONSUMER", "log", "all", first + number] for number in range(AT_ONCE)])
+    yield "XINFO CONSUMERS of a fifth as many", lambda: client.call("XINFO", "CONSUMERS", "log", "all")
+    yield "DEL of both streams", lambda: remove("DEL", "log", "{log}copy")
     yield "ZADD, 1000 members at a time", lambda: fill("ZADD", "sorted", lambda number: (number * 7919 % count, f"member:{number}"))
     yield "ZRANGE of them", lambda: client.call("ZRANGE", "sorted", 0, -1)
     yield "the same in a transaction", lambda: transaction(["ZRANGE", "sorted", 0, -1])

@@ -179,6 +179,33 @@ fn of_a_stream_counts_what_is_left_to_be_read_or_pending() {
 }
 
 #[test]
+fn consumers_and_groups_count_whatever_the_entries_are() {
+    let mut bench = bench();
+    for key in ["consumers", "groups", "few"] {
+        bench.words(&format!("xgroup create {key} g 0 mkstream"));
+    }
+    bench.words(&format!("xadd few 1 f {}", "v".repeat(500_000)));
+    (0..20).for_each(|number| drop(bench.words(&format!("xgroup createconsumer few g {number}"))));
+    for number in 0..50_000 {
+        bench.words(&format!("xgroup createconsumer consumers g {number}"));
+        bench.words(&format!("xgroup create groups {number} 0"));
+    }
+    assert_pairs(
+        &bench,
+        &[
+            ("xinfo consumers consumers g", "xinfo consumers few g"),
+            ("xinfo groups groups", "xinfo groups consumers"),
+            ("xinfo stream consumers full", "xinfo stream consumers"),
+            ("xinfo stream groups full count 1", "xinfo stream few full"),
+            ("xpending consumers g", "xpending consumers g - + 10"),
+            ("xgroup destroy consumers g", "xgroup delconsumer consumers g 1"),
+        ],
+    );
+    assert!(is_lengthy(&bench, "copy consumers other", false), "groups are not shared");
+    assert!(!is_lengthy(&bench, "rename consumers other", false));
+}
+
+#[test]
 fn a_transaction_is_lengthy_by_all_of_its_commands() {
     let mut bench = bench();
     bench.words(&format!("sadd s a{}", numbers(MANY, 1)));

@@ -7,8 +7,10 @@ use korum_protocol::command::CommandId;
 use korum_protocol::resp::Args;
 
 use super::ids;
+use super::info::FULL_COUNT;
 use super::read::Request;
 use super::trim::Options;
+use crate::command::LENGTHY_ITEMS;
 use crate::command::args::is;
 use crate::store::xstream::{Group, StreamId, Trim};
 use crate::store::{Stream, integer};
@@ -39,14 +41,37 @@ pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, 
         }
         XPending => pending(args.get(6)).min(number(5).unwrap_or(0)),
         XGroupDestroy | XGroupDelConsumer => pending(args.get(4)),
-        XInfoStream if args.len() > 5 => {
-            let pending = stream.groups().map(|(_, group)| group.pending().len().min(limit(5)));
-            (stream.len() as usize).min(limit(5)) + pending.sum::<usize>()
-        }
-        // The first and the last, or the ten that `FULL` tells.
-        XInfoStream => (stream.len() as usize).min(if args.len() > 3 { 10 } else { 2 }),
+        // Without `FULL`, the first and the last.
+        XInfoStream => (stream.len() as usize).min(full_count(args).unwrap_or(2)),
         _ => 0,
     }
+}
+
+/// The same of its groups, their consumers, and what is told of those; their time does not depend on the entries.
+pub(in crate::command) fn records_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> usize {
+    use CommandId::*;
+    let group = || args.get(at + 1).and_then(|name| stream.group(name));
+    let consumers = || group().map_or(0, |group| group.consumers().len());
+    match id {
+        XPending if args.len() == 3 => consumers() / PASSED_AS_ONE,
+        XGroupDestroy => consumers() / PASSED_AS_ONE,
+        XInfoGroups => stream.groups().len(),
+        XInfoConsumers => consumers(),
+        XInfoStream => full_count(args).map_or(0, |count| {
+            let told = |(_, group): (_, &Group)| {
+                let (pending, consumers) = (group.pending().len(), group.consumers().len());
+                1 + pending.min(count) + consumers + pending.min(count.saturating_mul(consumers))
+            };
+            stream.groups().take(LENGTHY_ITEMS).map(told).sum()
+        }),
+        _ => 0,
+    }
+}
+
+/// How long the lists of `XINFO STREAM` are at most, if it says `FULL`.
+fn full_count(args: &Args<'_>) -> Option<usize> {
+    let given = args.get(5).and_then(integer::parse).and_then(|count| usize::try_from(count).ok());
+    args.get(3).map(|_| given.map_or(FULL_COUNT, |count| if count == 0 { usize::MAX } else { count }))
 }
 
 /// How `XADD` or `XTRIM` trims.

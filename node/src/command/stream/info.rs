@@ -24,7 +24,7 @@ pub const INFO_HELP: &[&str] = &[
 ];
 
 /// Entries that `XINFO STREAM FULL` shows of each kind.
-const FULL_COUNT: usize = 10;
+pub(super) const FULL_COUNT: usize = 10;
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub fn xinfo_stream(call: &mut Call<'_>) {

@@ -33,7 +33,7 @@ mod trim;
 pub use add::xadd;
 pub use claim::{xautoclaim, xclaim};
 pub use edit::{xdel, xsetid};
-pub(super) use extent::{entries_of, trim_of};
+pub(super) use extent::{entries_of, records_of, trim_of};
 pub use fixed::{Unfixed, last_id};
 pub use group::{
     GROUP_HELP, xgroup_create, xgroup_createconsumer, xgroup_delconsumer, xgroup_destroy, xgroup_setid,
