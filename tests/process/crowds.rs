@@ -68,7 +68,7 @@ fn a_node_that_is_stopped_answers_the_hundreds_that_it_has_just_served() {
 #[test]
 fn a_node_that_is_stopped_waits_for_a_script_that_holds_up_the_answers_to_another_node() {
     for count in [10, 400] {
-        let mut cluster = Cluster::start_with(2, &["--threads", "1", "--lua-time-limit", "1500"]);
+        let mut cluster = Cluster::start_with(2, &["--threads", "1", "--lua-time-limit", "1200"]);
         let key = cluster.key_of("q", 0);
         let (mut crowd, mut pusher) = (crowd(&cluster, 1, &key, count), cluster.client(0));
         let mut other = cluster.client(0);

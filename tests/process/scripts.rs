@@ -208,3 +208,17 @@ fn a_script_without_keys_runs_once_where_the_first_key_is_that_it_touches() {
     let reply = run(cluster.cluster_port((cluster.primary_of("{q}n") + 1) % 3), 3);
     assert!(reply.error().is_some_and(|text| text.starts_with("MOVED")), "{reply:?}");
 }
+
+#[test]
+fn a_node_that_is_stopped_during_a_long_script_does_not_take_its_replicas_for_silent() {
+    let _alone = alone();
+    let mut cluster =
+        Cluster::start_with(3, &["--threads", "1", "--lua-time-limit", "2500", "--save-on-stop", "no"]);
+    let (key, mut writer, mut other) = (cluster.key_of("kept", 0), cluster.client(0), cluster.client(0));
+    assert!(writer.call(&format!("SET {key} value")).expect("SET").is_ok());
+    other.patience(Duration::from_millis(100)).expect("a timeout");
+    writer.send(format!("SET {key} value\r\nEVAL \"while true do end\" 0\r\n").as_bytes()).expect("sent");
+    wait::so("the script runs", || other.call("PING").is_err());
+    cluster.terminate(0);
+    assert_eq!(cluster.client(1).call(&format!("GET {key}")).expect("GET").text(), "value");
+}

@@ -330,7 +330,9 @@ impl Rebalancer {
 
     fn drop_lagging(&mut self, drops: Vec<Move>) {
         let is_under_way = self.drop.as_ref().is_some_and(|drop| !drop.is_finished());
-        if drops.is_empty() || is_under_way {
+        // A node that stops would take the only copy with it, and may just be deaf while a script holds its worker.
+        let is_stopping = *self.node.shutdown.borrow();
+        if drops.is_empty() || is_under_way || is_stopping {
             return;
         }
         let node = Arc::clone(&self.node);

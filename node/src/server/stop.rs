@@ -14,9 +14,10 @@ use crate::cluster::Standing;
 use crate::cluster::liveness::Why;
 use crate::node::Node;
 use crate::replication::primary::Waits;
+use crate::script::cache::TIME_LIMIT;
 
-/// Longest time for a script to end, if scripts may take so long; the node serves on meanwhile.
-const SCRIPT_WAIT: Duration = Duration::from_secs(5);
+/// Longest time for a script to end, a little more than one may take by default. No new client gets in meanwhile.
+const SCRIPT_WAIT: Duration = TIME_LIMIT.saturating_add(Duration::from_millis(500));
 /// Longest time, when a node leaves, for what it executed to be acknowledged by the other holders.
 const SETTLE_WAIT: Duration = Duration::from_millis(500);
 /// The same for what was still executed meanwhile.
@@ -117,8 +118,7 @@ pub(super) async fn take_part(node: &Node) {
 /// was not waits, and is forwarded as soon as the map names another primary. False if nobody else has some of it.
 pub(super) async fn hand_over(node: &Arc<Node>, why: Why) -> bool {
     // A script may hold up answers, for which others wait only `LAST_WORDS` once this node is down in the map.
-    let script = node.config().limits.lua_time_limit.min(SCRIPT_WAIT);
-    let _ = timeout(script + SETTLE_WAIT, node.heralds.catch_up()).await;
+    let _ = timeout(SCRIPT_WAIT, node.heralds.catch_up()).await;
     node.stop_executing();
     let is_settled = timeout(SETTLE_WAIT, settled(node)).await.is_ok();
     node.cluster().stop_serving();
