@@ -186,10 +186,8 @@ fn consumers_and_groups_count_whatever_the_entries_are() {
     }
     bench.words(&format!("xadd few 1 f {}", "v".repeat(500_000)));
     (0..20).for_each(|number| drop(bench.words(&format!("xgroup createconsumer few g {number}"))));
-    for number in 0..50_000 {
-        bench.words(&format!("xgroup createconsumer consumers g {number}"));
-        bench.words(&format!("xgroup create groups {number} 0"));
-    }
+    bench.fill((0..50_000).map(|number| format!("xgroup createconsumer consumers g {number}")));
+    bench.fill((0..MANY).map(|number| format!("xgroup create groups {number} 0")));
     assert_pairs(
         &bench,
         &[
