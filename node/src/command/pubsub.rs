@@ -158,12 +158,17 @@ pub fn pubsub(spec: &CommandSpec, args: Args<'_>, hub: &Hub, reply: &mut ReplyWr
     }
 }
 
+/// Is it `PUBSUB CHANNELS` or `SHARDCHANNELS`?
+#[must_use]
+pub fn lists(spec: &CommandSpec) -> bool {
+    matches!(spec.id, CommandId::PubSubChannels | CommandId::PubSubShardchannels)
+}
+
 /// The answer of [`pubsub`], if it is a list of so many channels that others would wait for it.
 #[must_use]
 pub fn long_list(spec: &CommandSpec, args: Args<'_>, hub: &Hub, version: ProtocolVersion) -> Option<Later> {
-    let lists =
-        matches!(spec.id, CommandId::PubSubChannels | CommandId::PubSubShardchannels) && args.len() <= 3;
-    (lists && hub.len(topic_of(spec.id)) >= ITEMS_MIN).then(|| Later::of(version, listing(spec, args, hub)))
+    let is_long = lists(spec) && args.len() <= 3 && hub.len(topic_of(spec.id)) >= ITEMS_MIN;
+    is_long.then(|| Later::of(version, listing(spec, args, hub)))
 }
 
 /// What lists the channels as they are now, whenever it is called.

@@ -338,7 +338,7 @@ pub(super) async fn ask(
 ) {
     let version = caller.version;
     let is_local = caller.port != Port::Client || spec.id == CommandId::PubSubHelp;
-    let lists = matches!(spec.id, CommandId::PubSubChannels | CommandId::PubSubShardchannels);
+    let lists = pubsub::lists(spec);
     if is_local || lists && args.len() > 3 {
         return out.append(&ask_here(node, spec, args, version).await);
     }

@@ -21,14 +21,13 @@ const PASSED_AS_ONE: usize = 5;
 /// Entries, also pending ones, that a command looks at of the stream of the key at an argument: at most, and not many more.
 pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> usize {
     use CommandId::*;
-    let number = |at| args.get(at).and_then(integer::parse).and_then(|number| usize::try_from(number).ok());
-    let limit = |at| number(at).filter(|&count| count > 0).unwrap_or(usize::MAX);
+    let number = |at| number(args, at);
     let pending = |consumer| pending(args.get(at + 1).and_then(|name| stream.group(name)), consumer);
     match id {
         XRange | XRevRange => {
             let (first, second) = if id == XRange { (2, 3) } else { (3, 2) };
             let ends = ids::start(&args[first]).ok().zip(ids::end(&args[second]).ok());
-            ends.map_or(0, |(start, end)| stream.most_between(start, end, limit(5)))
+            ends.map_or(0, |(start, end)| stream.most_between(start, end, limit(args, 5)))
         }
         XRead | XReadGroup => {
             let request = Request::parse(args, id == XReadGroup).ok();
@@ -70,8 +69,16 @@ pub(in crate::command) fn records_of(id: CommandId, args: &Args<'_>, at: usize, 
 
 /// How long the lists of `XINFO STREAM` are at most, if it says `FULL`.
 fn full_count(args: &Args<'_>) -> Option<usize> {
-    let given = args.get(5).and_then(integer::parse).and_then(|count| usize::try_from(count).ok());
-    args.get(3).map(|_| given.map_or(FULL_COUNT, |count| if count == 0 { usize::MAX } else { count }))
+    args.get(3).map(|_| number(args, 5).map_or(FULL_COUNT, |_| limit(args, 5)))
+}
+
+fn number(args: &Args<'_>, at: usize) -> Option<usize> {
+    usize::try_from(integer::parse(args.get(at)?)?).ok()
+}
+
+/// What a `COUNT` allows; 0 or none sets no limit.
+fn limit(args: &Args<'_>, at: usize) -> usize {
+    number(args, at).filter(|&count| count > 0).unwrap_or(usize::MAX)
 }
 
 /// How `XADD` or `XTRIM` trims.
