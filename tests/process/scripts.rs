@@ -209,16 +209,26 @@ fn a_script_without_keys_runs_once_where_the_first_key_is_that_it_touches() {
     assert!(reply.error().is_some_and(|text| text.starts_with("MOVED")), "{reply:?}");
 }
 
-#[test]
-fn a_node_that_is_stopped_during_a_long_script_does_not_take_its_replicas_for_silent() {
+/// A write is under way when a script begins to hold the only worker, and the node ends `after` some time.
+fn assert_key_outlasts(after: Duration, end: fn(&mut Cluster)) {
     let _alone = alone();
     let mut cluster =
-        Cluster::start_with(3, &["--threads", "1", "--lua-time-limit", "2500", "--save-on-stop", "no"]);
+        Cluster::start_with(3, &["--threads", "1", "--lua-time-limit", "5000", "--save-on-stop", "no"]);
     let (key, mut writer, mut other) = (cluster.key_of("kept", 0), cluster.client(0), cluster.client(0));
     assert!(writer.call(&format!("SET {key} value")).expect("SET").is_ok());
-    other.patience(Duration::from_millis(100)).expect("a timeout");
+    other.patience(after).expect("a timeout");
     writer.send(format!("SET {key} value\r\nEVAL \"while true do end\" 0\r\n").as_bytes()).expect("sent");
     wait::so("the script runs", || other.call("PING").is_err());
-    cluster.terminate(0);
+    end(&mut cluster);
     assert_eq!(cluster.client(1).call(&format!("GET {key}")).expect("GET").text(), "value");
+}
+
+#[test]
+fn a_node_that_is_stopped_during_a_long_script_does_not_take_its_replicas_for_silent() {
+    assert_key_outlasts(Duration::from_millis(100), |cluster| _ = cluster.terminate(0));
+}
+
+#[test]
+fn nor_does_one_that_crashes_late_in_such_a_script() {
+    assert_key_outlasts(Duration::from_secs(2), |cluster| cluster.kill(0));
 }

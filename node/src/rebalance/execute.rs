@@ -137,7 +137,7 @@ impl Rebalancer {
     /// One look at the partitions of which this node is primary. True if there is more to do soon.
     fn look(&mut self, now: Tick) -> bool {
         let is_leased = self.node.is_leased();
-        self.silences.begin_look(now, is_leased);
+        self.silences.begin_look(now, is_leased, |worker| self.node.scripts.runs.is_slow(worker, now));
         if !is_leased {
             return false;
         }
@@ -317,6 +317,7 @@ impl Rebalancer {
             let link = self.node.links().link(id, record.incarnation);
             let seen = link.map(|link| Seen {
                 link: link.number,
+                worker: link.worker,
                 progress: link.progress(),
                 heard: link.heard(),
                 owes: !link.is_settled(),
@@ -330,7 +331,7 @@ impl Rebalancer {
 
     fn drop_lagging(&mut self, drops: Vec<Move>) {
         let is_under_way = self.drop.as_ref().is_some_and(|drop| !drop.is_finished());
-        // A node that stops would take the only copy with it, and may just be deaf while a script holds its worker.
+        // A node that stops would take the only copy with it.
         let is_stopping = *self.node.shutdown.borrow();
         if drops.is_empty() || is_under_way || is_stopping {
             return;

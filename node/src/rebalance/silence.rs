@@ -28,6 +28,8 @@ const LINKS_MAX: u32 = 3;
 pub struct Seen {
     /// Which link of this node it is: counts begin anew with each.
     pub link: u64,
+    /// Which worker reads it.
+    pub worker: usize,
     /// Grows with what is acknowledged.
     pub progress: u64,
     /// Grows with whatever is heard.
@@ -55,10 +57,14 @@ struct Known {
 
 impl Silences {
     /// Before each look. All is forgotten if it may be this node that is not heard: it has no lease, or did not look
-    /// for long.
-    pub fn begin_look(&mut self, now: Tick, is_leased: bool) {
-        if !is_leased || now.since(self.looked) > OWN_SILENCE {
+    /// for long. The time since the last look does not count for peers whose worker `is_held`: that neither writes nor reads.
+    pub fn begin_look(&mut self, now: Tick, is_leased: bool, is_held: impl Fn(usize) -> bool) {
+        let passed = now.since(self.looked);
+        if !is_leased || passed > OWN_SILENCE {
             self.by_peer.clear();
+        }
+        for known in self.by_peer.values_mut().filter(|it| it.seen.is_some_and(|seen| is_held(seen.worker))) {
+            (known.no_progress, known.silent) = (known.no_progress + passed, known.silent + passed);
         }
         self.looked = now;
     }
@@ -123,7 +129,7 @@ mod tests {
     }
 
     fn owing(progress: u64, heard: u64) -> Option<Seen> {
-        Some(Seen { link: 1, progress, heard, owes: true })
+        Some(Seen { link: 1, worker: 0, progress, heard, owes: true })
     }
 
     #[test]
@@ -143,7 +149,7 @@ mod tests {
     #[test]
     fn a_lost_link_is_no_sign_of_life_and_a_settled_one_expects_none() {
         let mut silences = Silences::default();
-        let settled = Some(Seen { link: 1, progress: 9, heard: 9, owes: false });
+        let settled = Some(Seen { link: 1, worker: 0, progress: 9, heard: 9, owes: false });
         assert!(!silences.is_stalled(PEER, settled, at(0), TIMEOUT, LEASE));
         assert!(!silences.is_stalled(PEER, settled, at(10_000), TIMEOUT, LEASE));
         assert!(!silences.is_stalled(PEER, None, at(10_900), TIMEOUT, LEASE));
@@ -157,17 +163,30 @@ mod tests {
     fn who_was_silent_itself_knows_nothing_of_the_silence_of_others() {
         for (away, is_leased, forgets) in [(400, true, false), (600, true, true), (400, false, true)] {
             let mut silences = Silences::default();
-            silences.begin_look(at(10_000), true);
+            silences.begin_look(at(10_000), true, |_| false);
             assert!(!silences.is_stalled(PEER, owing(5, 5), at(10_000), TIMEOUT, LEASE));
-            silences.begin_look(at(10_000 + away), is_leased);
+            silences.begin_look(at(10_000 + away), is_leased, |_| false);
             assert_eq!(!silences.has_suspects(at(10_000 + away)), forgets, "{away} ms, leased {is_leased}");
+        }
+    }
+
+    #[test]
+    fn time_in_which_the_worker_of_a_link_is_held_does_not_count() {
+        // The worker that is held from 300 ms to 5300, and what is seen behind the first look.
+        for (held, seen, expected) in [(0, owing(5, 5), 6_000), (0, None, 6_000), (1, owing(5, 5), 1_000)] {
+            let mut silences = Silences::default();
+            let stalled_at = (0..10_000).step_by(20).find(|&ms| {
+                silences.begin_look(at(ms), true, |worker| worker == held && (300..5_300).contains(&ms));
+                silences.is_stalled(PEER, if ms == 0 { owing(5, 5) } else { seen }, at(ms), TIMEOUT, LEASE)
+            });
+            assert_eq!(stalled_at, Some(expected));
         }
     }
 
     #[test]
     fn a_peer_that_opens_one_link_after_the_other_is_not_waited_for_longer() {
         let mut silences = Silences::default();
-        let on = |link, progress| Some(Seen { link, progress, heard: progress, owes: true });
+        let on = |link, progress| Some(Seen { link, worker: 0, progress, heard: progress, owes: true });
         // Each link lives for 100 ms; on each of them it acknowledges the first question.
         let mut stalled_at = None;
         for link in 1..60 {
@@ -181,7 +200,7 @@ mod tests {
         // From the last sign of life that counted, on the third link.
         assert_eq!(stalled_at, Some(1_340));
         // It catches up, and begins anew.
-        let settled = Some(Seen { link: 60, progress: 7, heard: 7, owes: false });
+        let settled = Some(Seen { link: 60, worker: 0, progress: 7, heard: 7, owes: false });
         assert!(!silences.is_stalled(PEER, settled, at(6_000), TIMEOUT, LEASE));
         assert!(!silences.is_stalled(PEER, on(61, 0), at(6_900), TIMEOUT, LEASE));
         assert!(!silences.is_stalled(PEER, on(61, 1), at(6_990), TIMEOUT, LEASE));

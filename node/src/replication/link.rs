@@ -31,7 +31,7 @@ use super::replay::Replay;
 use super::stopwatch::Stopwatch;
 use super::watermark::Watermark;
 use crate::env::Tick;
-use crate::executor::lock;
+use crate::executor::{lock, worker_number};
 
 /// Pending bytes at which a lane takes no more writes until the peer reads, bytes: several round
 /// trips of a fast network, and small beside a node's memory. (A large value that waits is shared with the store,
@@ -92,6 +92,8 @@ pub struct Link {
     pub incarnation: Incarnation,
     /// Which link of this node it is, the first being 1; 0 where nobody counts.
     pub number: u64,
+    /// The worker that writes and reads its connection, as it does for all links to that run.
+    pub worker: usize,
     /// How long acknowledgements of small messages take.
     pub stopwatch: Stopwatch,
     pub(super) asker: Asker,
@@ -134,6 +136,7 @@ impl Link {
             peer,
             incarnation,
             number: 0,
+            worker: worker_number(),
             stopwatch: Stopwatch::default(),
             asker: Asker::default(),
             large_bytes,
