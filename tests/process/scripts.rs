@@ -220,6 +220,7 @@ fn assert_key_outlasts(after: Duration, end: fn(&mut Cluster)) {
     writer.send(format!("SET {key} value\r\nEVAL \"while true do end\" 0\r\n").as_bytes()).expect("sent");
     wait::so("the script runs", || other.call("PING").is_err());
     end(&mut cluster);
+    assert!(!cluster.log(0).contains("replicas are silent"));
     assert_eq!(cluster.client(1).call(&format!("GET {key}")).expect("GET").text(), "value");
 }
 

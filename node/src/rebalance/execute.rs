@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use super::plan::{self, Task};
 use super::silence::{Seen, Silences};
 use super::streams::{Stream, Streams};
+use super::turns::Turns;
 use crate::env::Tick;
 use crate::node::Node;
 use crate::replication::copies::PeerCopy;
@@ -55,6 +56,9 @@ const CUTOVER_PAUSE_STREAMING: Duration = Duration::from_secs(1);
 const PROPOSE_WAIT: Duration = Duration::from_secs(3);
 /// How long the last writes before a freeze may take to be acknowledged.
 const FREEZE_WAIT: Duration = Duration::from_secs(1);
+/// A worker that has had no turn for this part of `replica-timeout` is held. So each of its turns counts for that much of a
+/// peer's silence at most: it takes several to drop one, and a slow worker does so in the end.
+const HELD_PART: u32 = 8;
 /// Between two warnings of one node that has no room.
 const TELL_AGAIN: Duration = Duration::from_secs(60);
 
@@ -70,6 +74,7 @@ struct Rebalancer {
     cutover_at: Tick,
     drop: Option<JoinHandle<()>>,
     silences: Silences,
+    turns: Turns,
     /// Partitions of which a copy is under way, at the last look.
     busy: BTreeSet<PartitionId>,
     /// When the log told of nodes that have no room for their copies.
@@ -113,6 +118,7 @@ pub async fn run(node: Arc<Node>) {
         cutover_at: Tick::default(),
         drop: None,
         silences: Silences::default(),
+        turns: Turns::default(),
         busy: BTreeSet::new(),
         told_full: BTreeMap::new(),
         looked_at_all: Tick::default(),
@@ -137,7 +143,9 @@ impl Rebalancer {
     /// One look at the partitions of which this node is primary. True if there is more to do soon.
     fn look(&mut self, now: Tick) -> bool {
         let is_leased = self.node.is_leased();
-        self.silences.begin_look(now, is_leased, |worker| self.node.scripts.runs.is_slow(worker, now));
+        let held = self.node.config().cluster.replica_timeout / HELD_PART;
+        self.silences
+            .begin_look(now, is_leased, |worker| self.turns.owed(self.node.executor(), worker, now) > held);
         if !is_leased {
             return false;
         }

@@ -58,7 +58,7 @@ struct Known {
 impl Silences {
     /// Before each look. All is forgotten if it may be this node that is not heard: it has no lease, or did not look
     /// for long. The time since the last look does not count for peers whose worker `is_held`: that neither writes nor reads.
-    pub fn begin_look(&mut self, now: Tick, is_leased: bool, is_held: impl Fn(usize) -> bool) {
+    pub fn begin_look(&mut self, now: Tick, is_leased: bool, mut is_held: impl FnMut(usize) -> bool) {
         let passed = now.since(self.looked);
         if !is_leased || passed > OWN_SILENCE {
             self.by_peer.clear();
