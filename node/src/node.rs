@@ -36,6 +36,7 @@ use crate::env::random::random;
 use crate::env::{Clock, Tick};
 use crate::executor::Executor;
 use crate::net::clients::Registry;
+use crate::net::closing::Closing;
 use crate::net::connection::kit::Kits;
 use crate::net::connection::round::Rounds;
 use crate::net::crew::Crew;
@@ -106,6 +107,8 @@ pub struct Node {
     pub rounds: Rounds,
     /// The buffers that no connection needs at the moment.
     pub kits: Kits,
+    /// The sockets of those that have ended.
+    pub closing: Closing,
     /// What they hold while they wait.
     pub portions: Portions,
     /// Held while `KORUM PLAN` computes: many at once would take the threads that long requests need.
@@ -193,6 +196,7 @@ impl Node {
             stats: Stats::new(workers),
             portions: Portions::new(workers),
             kits: Kits::new(workers),
+            closing: Closing::new(workers),
             crew: Crew::new(workers),
             heralds: Heralds::new(workers),
             rounds: Rounds::new(workers),

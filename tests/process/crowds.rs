@@ -1,5 +1,6 @@
-//! Hundreds of clients whose waiting ends together: they hold nobody up, and none of them loses its item.
+//! Hundreds of clients who leave together, or whose waiting ends so: they hold nobody up, and none of them loses its item.
 
+use std::fs::read_dir;
 use std::time::Duration;
 
 use korum_tests::harness::cluster::Cluster;
@@ -52,6 +53,28 @@ fn others_are_served_while_hundreds_that_wait_are_closed() {
         let left = info.lines().find_map(|line| line.strip_prefix("connected_clients:")?.parse::<u64>().ok());
         left.expect("a number") > 100
     });
+}
+
+#[test]
+fn others_are_served_before_hundreds_that_have_left_are_closed() {
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let descriptors = || read_dir(format!("/proc/{}/fd", cluster.pid(0))).expect("the node lives").count();
+    let mut other = cluster.client(0);
+    for first in ["PING", "SUBSCRIBE news"] {
+        wait::so("another client is answered in between", || {
+            let mut crowd: Vec<_> = (0..400).map(|_| cluster.client(0)).collect();
+            crowd.iter_mut().for_each(|member| drop(member.call(first).expect(first)));
+            let all = descriptors();
+            cluster.pause(0);
+            crowd.iter().for_each(|member| member.finish().expect("it is open"));
+            other.send(b"PING\r\n").expect("sent");
+            cluster.resume(0);
+            assert_eq!(other.reply().expect("PING").text(), "PONG");
+            let closed = all.saturating_sub(descriptors());
+            assert!(crowd.iter_mut().all(|member| member.rest().expect("its end").1));
+            closed < 250
+        });
+    }
 }
 
 #[test]

@@ -222,7 +222,7 @@ impl Connection {
                     due = if self.read().await? { Due::Run } else { Due::End };
                 }
                 Due::Look => due = self.look(),
-                Due::ReadOn | Due::Run if self.place.client.is_killed() => return Ok(()),
+                Due::ReadOn | Due::Run if self.place.client.is_killed() => due = Due::End,
                 Due::ReadOn | Due::Run => {
                     self.read_on();
                     let began = self.node.clock().now();
@@ -241,7 +241,10 @@ impl Connection {
                     self.move_to(worker);
                     return Ok(());
                 }
-                Due::End => return Ok(()),
+                Due::End => {
+                    self.node.closing.add(self.socket);
+                    return Ok(());
+                }
             }
         }
     }

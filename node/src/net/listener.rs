@@ -72,6 +72,7 @@ impl Entrance {
     }
 
     async fn take_in(&self, node: &Arc<Node>, stream: DetachedStream, address: SocketAddr) {
+        node.closing.make_way();
         let Ok(local) = stream.local_addr() else { return };
         let now = node.clock().now();
         node.stats.of(worker_number()).add(Counter::Connections, 1);

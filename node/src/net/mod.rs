@@ -8,6 +8,7 @@ pub mod listener;
 pub mod tls;
 pub mod socket;
 pub mod connection;
+pub mod closing;
 pub mod crew;
 mod large;
 mod spool;

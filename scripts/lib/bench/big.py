@@ -169,13 +169,20 @@ def channels(client, port, count):
 
 
 def crowds(client, port, many):
-    """The same for many clients whose waiting ends together."""
+    """The same for many clients whose waiting ends together, or who leave together."""
     @contextlib.contextmanager
-    def waiting(request):
+    def connected(*words):
         with contextlib.ExitStack() as stack:
             crowd = [stack.enter_context(Connection(port, timeout=120.0)) for _ in range(many)]
             for member in crowd:
-                member.call("AUTH", "crowd", "any")
+                member.call(*words)
+            yield crowd
+        time.sleep(FREEING_SECONDS)
+
+    @contextlib.contextmanager
+    def waiting(request):
+        with connected("AUTH", "crowd", "any") as crowd:
+            for member in crowd:
                 member.send(encode(request()))
             late = time.monotonic() + GATHERING_SECONDS
             while f"blocked_clients:{many}".encode() not in client.call("INFO", "clients"):
@@ -184,7 +191,6 @@ def crowds(client, port, many):
                 time.sleep(0.01)
             time.sleep(FREEING_SECONDS)
             yield crowd
-        time.sleep(FREEING_SECONDS)
 
     def serve(crowd, *words):
         client.call(*words)
@@ -194,6 +200,10 @@ def crowds(client, port, many):
     def leave(crowd):
         for member in crowd:
             member.socket.shutdown(socket.SHUT_RDWR)
+        time.sleep(FREEING_SECONDS)
+
+    def kill():
+        client.call("CLIENT", "KILL", "USER", "crowd")
         time.sleep(FREEING_SECONDS)
 
     def jobs():
@@ -212,7 +222,13 @@ def crowds(client, port, many):
     with waiting(jobs) as crowd:
         yield "they close", lambda: leave(crowd)
     with waiting(jobs):
-        yield "CLIENT KILL of them", lambda: (client.call("CLIENT", "KILL", "USER", "crowd"), time.sleep(FREEING_SECONDS))
+        yield "CLIENT KILL of them", kill
+    with connected("PING") as crowd:
+        yield "as many idle ones close", lambda: leave(crowd)
+    with connected("SUBSCRIBE", "news") as crowd:
+        yield "as many listeners close", lambda: leave(crowd)
+    with connected("AUTH", "crowd", "any"):
+        yield "CLIENT KILL of idle ones", kill
 
 
 def longest_wait(port, work):
