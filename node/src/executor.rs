@@ -161,9 +161,15 @@ impl Effort {
         self.0 += time;
     }
 
-    /// Lets the others go, if it is time.
+    /// Is it time to let the others go?
+    #[must_use]
+    pub fn is_spent(&self) -> bool {
+        self.0 >= Self::MAX
+    }
+
+    /// Lets them, if it is.
     pub async fn rest(&mut self) {
-        if self.0 >= Self::MAX {
+        if self.is_spent() {
             self.0 = Duration::ZERO;
             tokio::task::yield_now().await;
         }

@@ -388,3 +388,34 @@ fn rows_leave_out_no_event_that_is_wanted() {
         client.call("SET a 1 EX 99").expect("SET").is_ok() && client.figure("commands_in_rows") > before
     });
 }
+
+#[test]
+fn quick_commands_that_run_between_batches_share_their_writes() {
+    let cluster = Cluster::start(1);
+    let mut client = cluster.client(0);
+    // A command that loses its processor counts as a slow one.
+    wait::so("forty replies take few writes", || {
+        let before = client.figure("total_writes_processed");
+        // What follows them is not whole, and is not waited for.
+        client.send(format!("{}ECHO", "SCRIPT EXISTS none\r\nPING\r\n".repeat(20)).as_bytes()).expect("sent");
+        for _ in 0..20 {
+            assert_eq!(client.reply().expect("EXISTS").items()[0].integer(), Some(0));
+            assert_eq!(client.reply().expect("PING").text(), "PONG");
+        }
+        client.send(b" end\r\n").expect("sent");
+        assert_eq!(client.reply().expect("ECHO").text(), "end");
+        client.figure("total_writes_processed") - before < 12
+    });
+}
+
+#[test]
+fn their_replies_do_not_wait_for_a_slow_command_nor_for_a_silent_node() {
+    let cluster = Cluster::start_with(2, &["--request-timeout", "60s"]);
+    let write = format!("SET {} v", cluster.key_of("k", 1));
+    cluster.pause(1);
+    for slow in ["DEBUG SLEEP 600", "BLPOP none 0", &write] {
+        let mut client = cluster.client(0);
+        client.send(format!("INFO server\r\n{slow}\r\n").as_bytes()).expect("sent");
+        assert!(client.reply().expect(slow).text().starts_with("# Server"));
+    }
+}

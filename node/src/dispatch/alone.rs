@@ -67,6 +67,12 @@ pub fn is_work(spec: &CommandSpec) -> bool {
     )
 }
 
+/// Is it answered at once, or after a round trip, as a rule?
+#[must_use]
+pub fn is_quick(spec: &CommandSpec) -> bool {
+    matches!(spec.id, CommandId::Info | CommandId::DbSize | CommandId::ScriptExists | CommandId::ScriptLoad)
+}
+
 /// Would it be half done if it were dropped?
 #[must_use]
 pub fn changes_in_steps(spec: &CommandSpec) -> bool {

@@ -19,6 +19,12 @@ use crate::replication::primary::{Settlement, Waits};
 use crate::store::partition::Role;
 
 impl Batch {
+    /// Will its answer wait for something, as it seems now?
+    #[must_use]
+    pub fn has_to_wait(&self) -> bool {
+        self.has_tasks() || self.has_published() || !self.waits.is_empty() || self.receipts.are_needed()
+    }
+
     /// Nothing to wait for: no receipts or listeners, what was executed is on every holder, and the lease held `done_at`,
     /// a look at the clock after the last operation was executed.
     #[must_use]

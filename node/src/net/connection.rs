@@ -6,8 +6,8 @@
 //! client that does not read, `roam` takes it to another worker.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
-//! A connection that waits for its next request holds no buffers (`kit`), and is not read while very many others wait for
-//! other nodes or for memory (`throng`).
+//! A connection that waits for its next request holds no buffers (`kit`, `roomy`), and is not read while very many others
+//! wait for other nodes or for memory (`throng`).
 
 mod between;
 mod jam;
@@ -48,7 +48,7 @@ use super::measure::note_late;
 use super::portion::PORTION_BYTES_MIN;
 use super::session::{PortKind, Session};
 use super::socket::Socket;
-use crate::dispatch::Batch;
+use crate::dispatch::{Batch, alone};
 use crate::env::Tick;
 use crate::env::random::random;
 use crate::executor::{Effort, worker_number};
@@ -222,7 +222,9 @@ impl Connection {
                     due = if self.read().await? { Due::Run } else { Due::End };
                 }
                 Due::Look => due = self.look(),
-                Due::ReadOn | Due::Run if self.place.client.is_killed() => due = Due::End,
+                Due::ReadOn | Due::Run if self.place.client.is_killed() => {
+                    due = if self.output.is_empty() { Due::End } else { Due::Write };
+                }
                 Due::ReadOn | Due::Run => {
                     self.read_on();
                     let began = self.node.clock().now();
@@ -255,6 +257,12 @@ impl Connection {
         Taken { consumed, after, done_at, .. }: Taken,
         effort: &mut Effort,
     ) -> io::Result<Due> {
+        let is_quick = matches!(after, After::Alone(spec, _) if alone::is_quick(spec));
+        let may_be_slow = self.batch.has_to_wait() || matches!(after, After::Alone(..)) && !is_quick;
+        if may_be_slow && !self.output.is_empty() {
+            // The batch runs to its end all the same; the next write finds that the client is gone.
+            let _ = self.write_at_once();
+        }
         if !self.batch.is_empty() {
             self.answer_in_parts().await?;
         }
@@ -289,6 +297,9 @@ impl Connection {
             effort.add(now.since(done_at));
         }
         self.session.closing |= matches!(after, After::Close);
+        if is_quick && !effort.is_spent() && self.may_write_later() {
+            return Ok(Due::Run);
+        }
         let is_through = matches!(after, After::Continue) && (used == 0 || self.input.is_empty());
         let is_paused = matches!(after, After::Paused);
         if is_through || is_paused {
@@ -301,6 +312,12 @@ impl Connection {
             Box::pin(self.sit_out_pause()).await?;
         }
         Ok(if is_through { Due::Read } else { Due::Run })
+    }
+
+    /// May the replies so far leave with those of the requests behind them?
+    fn may_write_later(&self) -> bool {
+        let is_little = self.output.len() < PORTION_BYTES_MIN && self.jam.unsent.bytes() == 0;
+        is_little && !self.input.is_empty() && !self.session.closing
     }
 
     /// Writes all parts of the replies of a batch but the last, which is left in the output buffer.
@@ -369,13 +386,14 @@ impl Connection {
                 self.batch.count_error(command, &stats.commands);
             }
         }
-        if self.output.is_empty() {
+        let earlier = self.output.len();
+        if earlier == 0 {
             std::mem::swap(&mut self.output, self.batch.plain_mut());
         } else {
             self.output.append(self.batch.plain_mut());
         }
         self.batch.forget_replies();
-        self.pace();
+        self.pace(earlier);
     }
 
     /// Waits for what the batch depends on, whose requests are in `input`, and moves its replies to the output
@@ -412,18 +430,19 @@ impl Connection {
         if self.batch.is_plain() {
             self.take_plain_replies();
         } else {
+            let earlier = self.output.len();
             self.take_replies(input, deadline).await;
             if !self.batch.has_parts() {
-                self.pace();
+                self.pace(earlier);
             }
         }
         true
     }
 
     async fn take_replies(&mut self, input: &[u8], deadline: Tick) {
-        let stats = self.node.stats.of(worker_number());
         let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
         self.session.written.add_batch(&self.node, &self.batch);
+        let stats = self.node.stats.of(worker_number());
         self.batch.assemble_telling(
             &mut self.output,
             |command| repeated.remove(&command),
@@ -436,16 +455,16 @@ impl Connection {
     }
 
     /// How many commands the next batch may have: more than the last, unless their replies were large. A single request
-    /// tells nothing of the pipeline that follows it.
-    fn pace(&mut self) {
-        let is_single = self.batch.len() == 1 && self.commands_max > 1;
-        self.reply_bytes = self.output.len() / self.batch.len().max(1);
+    /// tells nothing of the pipeline that follows it. So many `earlier` bytes of the output buffer are none of them.
+    fn pace(&mut self, earlier: usize) {
+        let (is_single, bytes) =
+            (self.batch.len() == 1 && self.commands_max > 1, self.output.len() - earlier);
+        self.reply_bytes = bytes / self.batch.len().max(1);
         self.commands_max = (self.commands_max * GROWTH).min(BATCH_COMMANDS);
-        if self.output.len() >= PORTION_BYTES_MIN && !is_single {
+        if bytes >= PORTION_BYTES_MIN && !is_single {
             let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);
             let copied = fitting(BATCH_COPIED_BYTES, self.output.short_bytes());
-            self.commands_max =
-                fitting(self.node.portion(), self.output.len()).min(copied).clamp(1, self.commands_max);
+            self.commands_max = fitting(self.node.portion(), bytes).min(copied).clamp(1, self.commands_max);
         }
     }
 }
