@@ -38,6 +38,12 @@ impl Batch {
         (self.tasks.is_empty() && self.out.is_flat() && self.commands.iter().all(is_flat)).then_some(replies)
     }
 
+    /// Bytes of its replies so far, without the strings that they share with the store.
+    #[must_use]
+    pub fn copied_bytes(&self) -> usize {
+        self.out.copied().len()
+    }
+
     /// The replies of a plain batch.
     pub fn plain_mut(&mut self) -> &mut Rope {
         &mut self.out

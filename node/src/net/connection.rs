@@ -16,6 +16,7 @@ mod line;
 mod relay;
 mod relayed;
 mod roam;
+mod roomy;
 pub mod round;
 mod take;
 mod talk;
@@ -37,6 +38,7 @@ use self::kit::Kit;
 pub(super) use self::line::Refusal;
 use self::relay::Luck;
 use self::roam::Stay;
+use self::roomy::Habit;
 use self::round::Seat;
 use super::ahead::Ahead;
 use super::clients::{Flag, Place};
@@ -102,6 +104,7 @@ pub struct Connection {
     has_waited: bool,
     /// None has since it was at rest.
     has_rested: bool,
+    habit: Habit,
     /// The request under way stands in line as a long one does.
     is_held_back: bool,
     stay: Stay,
@@ -191,6 +194,7 @@ impl Connection {
             jam: Jam::default(),
             has_waited: false,
             has_rested: false,
+            habit: Habit::default(),
             is_held_back: false,
             stay: Stay::here(),
             batch: Box::new(Batch::new(random())),
@@ -404,6 +408,7 @@ impl Connection {
         let is_settled = self.batch.is_settled(&self.node, done_at);
         self.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
         if self.has_waited {
+            self.fit_batch();
             let waiting = self.node.portions.wait();
             let for_memory = self
                 .node
@@ -442,6 +447,7 @@ impl Connection {
     async fn take_replies(&mut self, input: &[u8], deadline: Tick) {
         let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
         self.session.written.add_batch(&self.node, &self.batch);
+        self.widen_output();
         let stats = self.node.stats.of(worker_number());
         self.batch.assemble_telling(
             &mut self.output,

@@ -202,6 +202,7 @@ impl Connection {
     /// replies are not for that; the outbox has its own.
     pub(super) async fn write_messages(&mut self) -> io::Result<()> {
         self.borrow_kit();
+        self.widen_output();
         if let Some(outbox) = self.place.client.outbox() {
             outbox.take(MESSAGES_BYTES, &mut self.output);
         }

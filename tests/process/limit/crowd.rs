@@ -108,6 +108,17 @@ fn those_that_stand_in_a_long_line_hold_only_the_heads_of_their_requests() {
     });
 }
 
+fn load(arguments: &str) -> Command {
+    let mut load = Command::new(env!("CARGO_BIN_EXE_korum-load"));
+    load.args(arguments.split(' '));
+    load
+}
+
+fn run_load(mut load: Command) {
+    let told = String::from_utf8(load.output().expect("it runs").stdout).expect("text");
+    assert!(told.contains(r#""errors":0,"#), "{told}");
+}
+
 /// The most that a full node has resident, in per cent of its limit, when all begin to write values of so many bytes.
 fn peak_of_writers(bytes: usize, with_tls: bool) -> u64 {
     const LIMIT: u64 = 80 << 20;
@@ -120,13 +131,11 @@ fn peak_of_writers(bytes: usize, with_tls: bool) -> u64 {
         Cluster::start_with(1, &Vec::from_iter(own.split(' ').chain(files.iter().map(String::as_str))));
     assert_eq!(fill(&mut cluster.client(0), "old", 80_000, &[]), []);
     let port = if with_tls { cluster.nodes[0].tls[0] } else { cluster.nodes[0].client };
-    let mut load = Command::new(env!("CARGO_BIN_EXE_korum-load"));
-    load.args(format!("--nodes {port} --size {bytes} --connections {CLIENTS} --requests 4000").split(' '));
+    let mut load = load(&format!("--nodes {port} --size {bytes} --connections {CLIENTS} --requests 4000"));
     if with_tls {
         load.arg("--tls").arg(authority.file("ca.crt"));
     }
-    let told = String::from_utf8(load.output().expect("it runs").stdout).expect("text");
-    assert!(told.contains(r#""errors":0,"#), "{told}");
+    run_load(load);
     100 * cluster.figure("used_memory_rss_peak") / LIMIT
 }
 
@@ -138,5 +147,40 @@ fn those_that_all_write_to_a_full_node_leave_their_requests_in_their_sockets() {
         let peaks = (0..4).map(|_| peak_of_writers(bytes, with_tls));
         let missed: Vec<_> = peaks.take_while(|&peak| peak > 114).collect();
         assert!(missed.len() < 4, "values of {bytes} bytes, TLS: {with_tls}: {missed:?} %");
+    }
+}
+
+#[test]
+fn those_that_all_read_deep_pipelines_share_the_buffers_of_their_replies() {
+    const LIMIT: u64 = 96 << 20;
+    let _alone = alone();
+    let peak = |_| {
+        let flags = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru --threads 2");
+        let cluster = Cluster::start_with(1, &Vec::from_iter(flags.split(' ')));
+        let keys = format!("--nodes {} --keys 12000", cluster.nodes[0].client);
+        run_load(load(&format!("{keys} --in-turn --size 8000 --connections 2")));
+        run_load(load(&format!("{keys} --test get --connections 100 --pipeline 100 --requests 200000")));
+        100 * cluster.figure("used_memory_rss_peak") / LIMIT
+    };
+    let missed: Vec<_> = (0..4).map(peak).take_while(|&peak| peak > 110).collect();
+    assert!(missed.len() < 4, "{missed:?} %");
+}
+
+#[test]
+fn each_gets_its_own_long_replies_also_beside_those_that_read_them_late() {
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let value = |key: usize| format!("{key:04}").repeat(250 * (1 + key % 11));
+    let mut clients: Vec<_> = (0..33).map(|key| (cluster.client(0), key)).collect();
+    for (client, key) in &mut clients {
+        assert!(client.call(&format!("SET {key} {}", value(*key))).expect("SET").is_ok());
+    }
+    for depth in [3, 40, 1000, 12, 1] {
+        for (client, key) in &mut clients {
+            client.send(&request(&format!("GET {key}")).repeat(depth)).expect("a pipeline");
+        }
+        for (client, key) in &mut clients {
+            let value = value(*key);
+            assert!((0..depth).all(|_| client.reply().expect("GET").text() == value), "{key} of {depth}");
+        }
     }
 }

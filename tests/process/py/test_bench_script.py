@@ -158,6 +158,10 @@ class Runs(unittest.TestCase):
         _, told = self.script("limit", "--times", 0.01, "--sizes", 1000, "2000..9000", "--cases", "alone", "copies", "join")
         self.assertEqual([row[-1] for row in told["tables"][0]["rows"]], [0] * 6)
 
+    def test_reads(self):
+        _, told = self.script("reads", "--limit", 64, "--sizes", 8000, "--connections", 2, "--rounds", 1, "--seconds", 0.1, "--settle", 0)
+        self.assertEqual([row[1] <= row[2] and row[3] > 50 for row in told["tables"][0]["rows"]], [True, True], told)
+
     def test_writes(self):
         _, told = self.script("writes", "--limit", 64, "--sizes", 1, "--connections", 2, "--times", 0.01, "--manners", "multi", "union")
         self.assertEqual([row[2:] for row in told["tables"][0]["rows"]], [[0, 0]] * 2)

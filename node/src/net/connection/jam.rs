@@ -133,6 +133,7 @@ impl Connection {
             let now = self.node.clock().now();
             (self.jam.moved, self.jam.counted) = (now, now);
         }
+        self.fit_output();
         if self.output.capacity() > KEPT_BUFFER_BYTES {
             self.jam.unsent.push(&mut std::mem::take(&mut self.output));
         } else {

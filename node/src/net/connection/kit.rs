@@ -2,13 +2,14 @@
 //!
 //! For: lending them for as long as something is under way, so that they take memory by the number of connections that
 //! are served at a moment, and not of those that are open.
-//! Not here: how they grow (`large`, `wide`), what waits for a client that does not read (`jam`).
+//! Not here: how they grow (`large`, `wide`), those of long replies (`roomy`), what waits for a client that does not read (`jam`).
 
 use std::mem::{swap, take};
 use std::sync::Mutex;
 
 use korum_protocol::resp::request::{RequestLimits, RequestParser};
 
+use super::roomy::Roomy;
 use super::talk::KEPT_BUFFER_BYTES;
 use super::{Ahead, Batch, Connection, Input, READ_BYTES, Rope};
 use crate::env::random::random;
@@ -43,6 +44,7 @@ struct Shelf {
     spare: Vec<Box<Kit>>,
     /// So many of the first were not lent since it was tidied.
     unused: usize,
+    roomy: Roomy,
 }
 
 impl Kit {
@@ -65,7 +67,18 @@ impl Kits {
         Self((0..workers.max(1)).map(|_| Mutex::default()).collect())
     }
 
-    /// Frees those that were not needed since the last time, and what a large batch has left in the others.
+    /// Does something with this worker's buffers for long replies.
+    pub(super) fn roomy<T>(&self, act: impl FnOnce(&mut Roomy) -> T) -> T {
+        act(&mut lock(&self.0[worker_number()]).roomy)
+    }
+
+    /// What those of all workers take that are not lent, bytes.
+    #[must_use]
+    pub fn roomy_bytes(&self) -> u64 {
+        self.0.iter().map(|shelf| lock(shelf).roomy.bytes() as u64).sum()
+    }
+
+    /// Frees the kits that were not needed since the last time, and what a large batch has left in the others.
     pub fn tidy(&self) {
         for shelf in &self.0 {
             let _freed_without_the_lock = lock(shelf).tidy();
@@ -84,11 +97,11 @@ impl Shelf {
         }
     }
 
-    fn tidy(&mut self) -> Vec<Kit> {
+    fn tidy(&mut self) -> (Vec<Kit>, Vec<Rope>) {
         let unused = self.spare.drain(..self.unused).map(|kit| *kit).collect();
         self.spare.iter_mut().for_each(|kit| kit.batch.put_away(KEPT_BUFFER_BYTES));
         self.unused = self.spare.len();
-        unused
+        (unused, self.roomy.tidy())
     }
 }
 

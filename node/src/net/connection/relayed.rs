@@ -28,6 +28,7 @@ impl Connection {
 
     /// Takes the replies to all of its input from the relay.
     pub(super) fn take_relayed(&mut self, relay: &mut Relay, seat: usize, now: Tick) {
+        self.widen_output();
         let reply = ReplyWriter::holding(&mut self.output, self.session.version);
         let written = relay.write(&self.node, seat, reply);
         self.end_relayed(written, now);
@@ -35,6 +36,7 @@ impl Connection {
 
     /// The same without a trip, for the keys that the relay has noted last; false if they have to run the general way.
     pub(super) fn take_own_rows(&mut self, relay: &mut Relay, now: &mut Tick) -> bool {
+        self.widen_output();
         let out = self.output.copied_mut();
         let written = relay.answer_at_once(&self.node, &self.input, self.session.version, out, now);
         self.luck.note(written.is_some());

@@ -23,6 +23,7 @@ use std::time::Duration;
 use korum_protocol::map::PartitionId;
 
 use super::relay::Relay;
+use super::roomy::Gathered;
 use super::talk::KEPT_BUFFER_BYTES;
 use super::throng::{Throng, Ticket, least_weight, weight};
 use super::{Connection, Due};
@@ -225,6 +226,7 @@ pub async fn run(node: Arc<Node>, worker: usize) {
         keys: Vec::new(),
         relay: Relay::default(),
         batch: Box::new(Batch::new(random())),
+        gathered: Gathered::default(),
     };
     poll_fn(|context| {
         round.begin(&node, &mut lock(&table.rung), context);
@@ -250,6 +252,7 @@ struct Round {
     relay: Relay,
     /// All members run in this one, which is in the processor's caches, and not each in its own.
     batch: Box<Batch>,
+    gathered: Gathered,
 }
 
 /// A connection that has read.
@@ -305,14 +308,16 @@ impl Round {
             }
             if self.relay.are_own_rows(node, &view, &connection.input, &connection.session) {
                 if connection.take_own_rows(&mut self.relay, &mut now) {
+                    self.gathered.add(connection.output.len());
                     *due = Due::Write;
                 }
                 self.members.push(member);
+                self.make_room(node, &mut now);
                 continue;
             }
             if self.relay.is_full() {
                 now = self.relay.depart(node, now);
-                self.take_back(node, chairs, now);
+                self.take_back(node, chairs, &mut now);
             }
             self.relay.board(node, &view, *seat, &connection.input, &connection.session);
             let (keys, reply_bytes) = self.relay.noted();
@@ -324,12 +329,12 @@ impl Round {
             now = self.relay.depart(node, now);
         }
         self.relay.listen(context);
-        self.take_back(node, chairs, now);
+        self.take_back(node, chairs, &mut now);
         now
     }
 
     /// Those whose trips have ended are members again: with their replies, or with their requests.
-    fn take_back(&mut self, node: &Node, chairs: &mut [Chair], now: Tick) {
+    fn take_back(&mut self, node: &Node, chairs: &mut [Chair], now: &mut Tick) {
         while let Some((seat, is_well)) = self.relay.next_ended(node) {
             let chair = &mut chairs[seat];
             // Its task may have fetched it meanwhile.
@@ -339,13 +344,15 @@ impl Round {
                 node.rounds.leave(ticket);
                 connection.luck.note(is_well);
                 if is_well {
-                    connection.take_relayed(&mut self.relay, seat, now);
+                    connection.take_relayed(&mut self.relay, seat, *now);
+                    self.gathered.add(connection.output.len());
                 }
                 self.members.push(Member {
                     seat,
                     connection,
                     due: if is_well { Due::Write } else { Due::Run },
                 });
+                self.make_room(node, now);
             }
             self.relay.forget(seat);
         }
@@ -366,12 +373,13 @@ impl Round {
 
     /// Runs what is left. The round `began` then; `now` is the last look at the clock.
     fn execute(&mut self, node: &Node, began: Tick, mut now: Tick) {
-        for Member { connection, due, .. } in self.members.iter_mut().filter(|it| matches!(it.due, Due::Run))
-        {
-            if now.since(began) > RUNNING_MAX {
+        let mut unwritten = Gathered::default();
+        for at in 0..self.members.len() {
+            if now.since(began) > RUNNING_MAX || unwritten.is_enough() {
                 break;
             }
-            if connection.place.client.is_killed() {
+            let Member { connection, due, .. } = &mut self.members[at];
+            if !matches!(due, Due::Run) || connection.place.client.is_killed() {
                 continue;
             }
             std::mem::swap(&mut connection.batch, &mut self.batch);
@@ -379,25 +387,44 @@ impl Round {
             now = taken.done_at;
             if connection.answer_at_once(&taken) {
                 std::mem::swap(&mut connection.batch, &mut self.batch);
+                self.gathered.add(connection.output.copied().len());
                 *due = Due::Write;
+                self.make_room(node, &mut now);
             } else {
                 connection.batch.confirm(node);
                 self.batch.put_away(KEPT_BUFFER_BYTES);
+                if !connection.batch.has_to_wait() {
+                    unwritten.add(connection.batch.copied_bytes());
+                }
                 *due = Due::Answer(taken);
             }
         }
     }
 
-    fn write(&mut self, chairs: &mut [Chair]) {
-        for Member { connection, due, .. } in
-            self.members.iter_mut().filter(|it| matches!(it.due, Due::Write))
-        {
-            match connection.write_at_once() {
-                Ok(true) => *due = Due::Read,
-                Ok(false) => {}
-                Err(_) => *due = Due::End,
+    /// Long replies do not all wait for the end of the round: the next ones get their buffers. `now` is the last look at the clock.
+    #[inline]
+    fn make_room(&mut self, node: &Node, now: &mut Tick) {
+        if self.gathered.is_enough() {
+            self.write_replies();
+            *now = node.clock().now();
+        }
+    }
+
+    fn write_replies(&mut self) {
+        self.gathered = Gathered::default();
+        for Member { connection, due, .. } in &mut self.members {
+            if matches!(due, Due::Write) {
+                match connection.write_at_once() {
+                    Ok(true) => *due = Due::Read,
+                    Ok(false) => {}
+                    Err(_) => *due = Due::End,
+                }
             }
         }
+    }
+
+    fn write(&mut self, chairs: &mut [Chair]) {
+        self.write_replies();
         for Member { seat, mut connection, due } in self.members.drain(..) {
             let chair = &mut chairs[seat];
             let next = match due {

@@ -14,6 +14,7 @@ use korum_protocol::resp::{Args, Parsed, RequestError};
 use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::between::waits_for_others;
+use super::roomy::GATHERED_BYTES;
 use super::{After, Connection, Refusal, Taken};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
@@ -73,6 +74,7 @@ impl Connection {
         if let Some(refusal) = self.skipped {
             return self.take_skipped(refusal, began);
         }
+        self.widen_batch();
         // One that sends its request byte by byte is silent.
         let has_come = self.input.len();
         if has_come >= self.heard_bytes + DRIP_BYTES {
@@ -193,7 +195,8 @@ impl Connection {
     fn takes_more_replies(&self, portion: &mut Option<usize>) -> bool {
         let bytes = self.batch.reply_bytes();
         bytes < PORTION_BYTES_MIN
-            || bytes < *portion.get_or_insert_with(|| self.node.portion().min(BATCH_REPLY_BYTES))
+            || (self.batch.copied_bytes() < GATHERED_BYTES || self.batch.has_to_wait())
+                && bytes < *portion.get_or_insert_with(|| self.node.portion().min(BATCH_REPLY_BYTES))
     }
 
     /// Drops what has come of a request for which there is no room, and refuses it at its end.

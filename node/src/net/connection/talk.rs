@@ -15,6 +15,7 @@ use bytes::BufMut;
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncReadExt;
 
+use super::roomy::FLAT_BYTES_MAX;
 use super::{Connection, Due, READ_BYTES, Until};
 use crate::admin::stats::Counter;
 use crate::dispatch::rights;
@@ -43,9 +44,7 @@ impl Connection {
     pub(super) async fn write(&mut self, until: Until) -> io::Result<()> {
         let bytes = self.output.len() + self.jam.unsent.bytes();
         let is_large = bytes > KEPT_BUFFER_BYTES;
-        if is_large
-            && (1..bytes).contains(&self.node.config().limits.client_output_buffer_limit.replies().hard)
-        {
+        if is_large && self.are_too_many(bytes) {
             self.node.stats.of(worker_number()).add(Counter::OutputOverruns, 1);
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
@@ -55,6 +54,10 @@ impl Connection {
             self.place.client.heard(self.node.clock().now());
         }
         Ok(())
+    }
+
+    fn are_too_many(&self, bytes: usize) -> bool {
+        (1..bytes).contains(&self.node.config().limits.client_output_buffer_limit.replies().hard)
     }
 
     /// Writes what is in the output buffer.
@@ -81,7 +84,7 @@ impl Connection {
     #[inline]
     pub(super) fn write_at_once(&mut self) -> io::Result<bool> {
         let bytes = self.output.len();
-        if bytes > KEPT_BUFFER_BYTES {
+        if bytes > KEPT_BUFFER_BYTES && !self.is_worth_offering(bytes) {
             return Ok(false);
         }
         let taken = match bytes {
@@ -94,9 +97,18 @@ impl Connection {
             self.end_write(bytes);
         } else if taken > 0 {
             self.node.stats.of(worker_number()).add_own(Counter::BytesOut, taken as u64);
-            self.output = Rope::from(&self.output.flat()[taken..]);
+            let rest = Rope::from(&self.output.flat()[taken..]);
+            self.replace_output(rest);
         }
         Ok(is_done)
+    }
+
+    /// Of an output buffer with many bytes: what the socket leaves of it is copied, and TLS would leave some.
+    fn is_worth_offering(&self, bytes: usize) -> bool {
+        bytes <= FLAT_BYTES_MAX
+            && self.output.is_flat()
+            && !self.socket.has_tls()
+            && !self.are_too_many(bytes)
     }
 
     /// All of the output buffer was written: so many bytes.
@@ -107,9 +119,7 @@ impl Connection {
         stats.add_own(Counter::BytesOut, bytes as u64);
         self.place.client.set_buffers(self.input.len(), 0);
         self.output.clear();
-        if self.output.capacity() > KEPT_BUFFER_BYTES {
-            self.node.discard([std::mem::take(&mut self.output).into_bytes()].into_iter().collect());
-        }
+        self.narrow_buffers(bytes);
         if self.input.is_empty() && self.input.capacity() > KEPT_BUFFER_BYTES {
             self.input = Input::default();
         }
