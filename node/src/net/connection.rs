@@ -278,6 +278,7 @@ impl Connection {
         let mut used = consumed;
         match after {
             After::Alone(spec, length) => {
+                self.fit_buffers();
                 Box::pin(self.run_between(spec, length)).await?;
                 used += length;
             }
@@ -408,7 +409,7 @@ impl Connection {
         let is_settled = self.batch.is_settled(&self.node, done_at);
         self.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
         if self.has_waited {
-            self.fit_batch();
+            self.fit_buffers();
             let waiting = self.node.portions.wait();
             let for_memory = self
                 .node

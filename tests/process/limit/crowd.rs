@@ -167,6 +167,25 @@ fn those_that_all_read_deep_pipelines_share_the_buffers_of_their_replies() {
 }
 
 #[test]
+fn those_that_wait_behind_long_replies_keep_no_such_buffer() {
+    const WAITING: u64 = 300;
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--maxmemory", "120mb", "--threads", "1"]);
+    assert!(cluster.client(0).call(&format!("SET k {}", "v".repeat(8000))).expect("SET").is_ok());
+    let before = cluster.figure("used_memory_rss_peak");
+    let waiter = |_| {
+        let mut client = cluster.client(0);
+        client.send(&request("GET k").repeat(30)).expect("a pipeline");
+        assert!((0..30).all(|_| client.reply().expect("GET").text().len() == 8000));
+        client.send(b"DEBUG SLEEP 600\r\n").expect("sent");
+        client
+    };
+    let _waiters: Vec<_> = (0..WAITING).map(waiter).collect();
+    let each = (cluster.figure("used_memory_rss_peak") - before) / WAITING / 1024;
+    assert!(each < 128, "{each} KiB");
+}
+
+#[test]
 fn each_gets_its_own_long_replies_also_beside_those_that_read_them_late() {
     let cluster = Cluster::start_with(1, &["--threads", "1"]);
     let value = |key: usize| format!("{key:04}").repeat(250 * (1 + key % 11));

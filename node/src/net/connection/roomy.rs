@@ -136,15 +136,16 @@ impl Connection {
         }
     }
 
-    /// Its batch has to wait.
-    pub(super) fn fit_batch(&mut self) {
+    /// Its batch has to wait, or the command behind that may.
+    pub(super) fn fit_buffers(&mut self) {
         if self.habit.borrows() {
             fit(&self.node.kits, self.batch.plain_mut());
+            self.fit_output();
         }
         self.habit = Habit { writes_left: 0, has_waited: true };
     }
 
-    /// Its output buffer has.
+    /// Its output buffer has to wait.
     pub(super) fn fit_output(&mut self) {
         fit(&self.node.kits, &mut self.output);
     }
