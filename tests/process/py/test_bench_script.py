@@ -132,7 +132,7 @@ class Runs(unittest.TestCase):
 
     def test_big(self):
         _, told = self.script("big", "--part", "crowds", "--crowd", 100, "--count", 100, "--rounds", 1, "--alone")
-        self.assertEqual([row[1] > 0 for row in told["tables"][0]["rows"]], [True] * 6)
+        self.assertEqual([row[1] > 0 for row in told["tables"][0]["rows"]], [True] * 9)
 
     def test_full(self):
         _, told = self.script("full", "--limit", 6, "--sizes", 4000, "--rounds", 1, "--seconds", 0.1)
