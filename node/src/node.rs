@@ -37,6 +37,7 @@ use crate::env::{Clock, Tick};
 use crate::executor::Executor;
 use crate::net::clients::Registry;
 use crate::net::closing::Closing;
+use crate::net::connection::haul::Hauls;
 use crate::net::connection::kit::Kits;
 use crate::net::connection::round::Rounds;
 use crate::net::crew::Crew;
@@ -105,6 +106,8 @@ pub struct Node {
     pub heralds: Heralds,
     /// What the connections of each worker do together.
     pub rounds: Rounds,
+    /// Those that fetch much from other nodes.
+    pub hauls: Hauls,
     /// The buffers that no connection needs at the moment.
     pub kits: Kits,
     /// The sockets of those that have ended.
@@ -200,6 +203,7 @@ impl Node {
             crew: Crew::new(workers),
             heralds: Heralds::new(workers),
             rounds: Rounds::new(workers),
+            hauls: Hauls::new(workers),
             overviews: OverviewCache::new(cluster.id()),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),

@@ -105,7 +105,7 @@ impl Batch {
         self.part.start > 0
     }
 
-    /// Bytes of the replies that it holds for a later part.
+    /// Bytes of the replies that it holds and has not put together: of all, or of a later part.
     #[must_use]
     pub fn unfinished_bytes(&self) -> usize {
         self.out.short_bytes() + if self.tasks.is_empty() { 0 } else { self.task_bytes }

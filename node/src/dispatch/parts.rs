@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use korum_protocol::command::{CommandId, CommandSpec};
+use korum_protocol::command::{CommandId, CommandSpec, Flags};
 use korum_protocol::id::Position;
 use korum_protocol::map::PartitionId;
 use korum_protocol::rope::{Mark, Rope};
@@ -107,6 +107,10 @@ pub(super) struct Task {
 }
 
 impl Task {
+    pub fn only_reads(&self) -> bool {
+        self.spec.flags.contains(Flags::READONLY)
+    }
+
     /// Of its reply, if that has come.
     pub fn reply_bytes(&self) -> usize {
         if let TaskState::Done(reply) = &self.state { reply.len() } else { 0 }

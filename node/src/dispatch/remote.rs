@@ -15,7 +15,7 @@ use super::batch::Batch;
 use super::brief;
 use super::caller::Caller;
 use super::finish::LOOK_AGAIN;
-use super::parts::{Failure, TaskRequest, TaskState};
+use super::parts::{Failure, Task, TaskRequest, TaskState};
 use super::route::Port;
 use crate::admin::stats::Counter;
 use crate::cluster::Run;
@@ -120,6 +120,25 @@ impl Batch {
         self.tasks.iter().any(|task| view.row(task.partition).primary != Some(node.id()))
     }
 
+    /// How many of its tasks only read.
+    #[must_use]
+    pub fn reading_tasks(&self) -> usize {
+        self.tasks.iter().filter(|task| task.only_reads()).count()
+    }
+
+    /// What those that have their replies have brought on average, bytes.
+    #[must_use]
+    pub fn bytes_of_a_read(&self) -> Option<usize> {
+        let replies = self
+            .tasks
+            .iter()
+            .filter(|task| task.only_reads())
+            .map(Task::reply_bytes)
+            .filter(|&bytes| bytes > 0);
+        let (count, bytes) = replies.fold((0, 0), |(count, all), bytes| (count + 1, all + bytes));
+        bytes.checked_div(count)
+    }
+
     /// Bytes of a task's request, or a few more.
     fn request_bytes(&self, at: usize) -> usize {
         let task = &self.tasks[at];
@@ -162,7 +181,7 @@ impl Batch {
                 // The answers of other nodes put the deadline off, but not for who has let it pass.
                 let is_in_time = node.clock().now() < deadline;
                 for &at in &round.tasks {
-                    let is_read = self.tasks[at].spec.flags.contains(Flags::READONLY);
+                    let is_read = self.tasks[at].only_reads();
                     if error == ForwardError::NotSent || (is_read && is_in_time) {
                         self.tasks[at].state = TaskState::Pending;
                         if error == ForwardError::NotSent && node.forwards().has_older(brief::SINCE) {

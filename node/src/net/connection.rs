@@ -7,9 +7,10 @@
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that waits for its next request holds no buffers (`kit`, `roomy`), and is not read while very many others
-//! wait for other nodes or for memory (`throng`).
+//! wait for other nodes or for memory (`throng`). Those that fetch much from other nodes take turns (`haul`).
 
 mod between;
+pub mod haul;
 mod jam;
 pub mod kit;
 mod line;
@@ -33,6 +34,7 @@ use korum_protocol::resp::request::RequestParser;
 use korum_protocol::rope::Rope;
 use tokio::io::AsyncWriteExt;
 
+use self::haul::Haul;
 use self::jam::{Jam, Until};
 use self::kit::Kit;
 pub(super) use self::line::Refusal;
@@ -96,6 +98,10 @@ pub struct Connection {
     pub(super) commands_max: usize,
     /// What a reply of its last batch had on average.
     reply_bytes: usize,
+    /// The same of the keys that it has last read of other nodes.
+    read_bytes: Option<usize>,
+    /// Of its batch or its trip, until the replies are there.
+    haul: Option<Haul>,
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,
     luck: Luck,
@@ -122,6 +128,8 @@ enum Due {
     ReadOn,
     /// Run what has come.
     Run,
+    /// Wait for its turn to fetch so many bytes from other nodes, and run it then.
+    Haul(usize),
     /// Wait for what a batch depends on, answer it, and do what comes after it.
     Answer(Taken),
     /// Write replies; nothing else is under way.
@@ -189,6 +197,8 @@ impl Connection {
             output: Rope::new(),
             commands_max: FIRST_BATCH_COMMANDS,
             reply_bytes: 0,
+            read_bytes: None,
+            haul: None,
             heard_bytes: 0,
             luck: Luck::default(),
             jam: Jam::default(),
@@ -228,6 +238,12 @@ impl Connection {
                 Due::Look => due = self.look(),
                 Due::ReadOn | Due::Run if self.place.client.is_killed() => {
                     due = if self.output.is_empty() { Due::End } else { Due::Write };
+                }
+                Due::ReadOn | Due::Run if let Some(bytes) = self.haul_to_wait_for() => due = Due::Haul(bytes),
+                Due::Haul(bytes) => {
+                    Box::pin(self.wait_to_haul(bytes)).await;
+                    (self, due) =
+                        if self.may_join_round() { seat.join_round(self).await } else { (self, Due::Run) };
                 }
                 Due::ReadOn | Due::Run => {
                     self.read_on();
@@ -270,6 +286,7 @@ impl Connection {
         if !self.batch.is_empty() {
             self.answer_in_parts().await?;
         }
+        self.haul = None;
         self.input.advance(consumed);
         if consumed > 0 {
             self.leave_buffer(consumed);
@@ -422,6 +439,7 @@ impl Connection {
                 Box::pin(self.batch.finish_part(&self.node, input, deadline, self.node.portion())).await;
             drop((waiting, for_memory));
             ticket.iter().for_each(|ticket| self.node.rounds.leave(ticket));
+            self.read_bytes = self.batch.bytes_of_a_read().or(self.read_bytes);
             if self.batch.is_unfinished() {
                 // What does not fit a portion is forwarded again for each.
                 self.commands_max = self.commands_max.min(self.batch.len()).div_ceil(2);
@@ -448,7 +466,7 @@ impl Connection {
     async fn take_replies(&mut self, input: &[u8], deadline: Tick) {
         let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
         self.session.written.add_batch(&self.node, &self.batch);
-        self.widen_output();
+        self.widen_output_for_batch();
         let stats = self.node.stats.of(worker_number());
         self.batch.assemble_telling(
             &mut self.output,

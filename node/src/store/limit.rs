@@ -55,6 +55,7 @@ pub use self::coming::{Arrivals, Coming, LAPSE};
 use self::here::Here;
 pub use self::leeway::{Denied, Leeway, Want};
 use self::overhead::Overhead;
+pub use self::overhead::of_buffers;
 pub use self::pages::choose_pages;
 pub use self::passing::Passing;
 use self::peers::Peers;

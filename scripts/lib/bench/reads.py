@@ -2,6 +2,7 @@
 
 Servers are filled anew for each run. Theirs pass maxmemory by what their allocator loses, so resident memory is also
 shown for the moment before. With `--nodes 3` Korum keeps two copies and one node is asked; theirs stays one server.
+The last column is of another client, which asks for one key at a time meanwhile.
 """
 
 import time
@@ -11,6 +12,7 @@ from bench.report import Report, medians
 from bench.servers import fields_of, forget_peak
 
 KEY_BYTES = 40  # with what a server needs for it
+LIGHT_RATE = 200  # requests per second of the other client
 
 
 def add_arguments(parser):
@@ -33,14 +35,15 @@ def run(bench, options):
         runs = {}
         for start in starts * options.rounds:
             server = start()
-            runs.setdefault(server.name, []).append(measure(server, size, options))
+            runs.setdefault(server.name, []).append(measure(bench, server, size, options))
             bench.end_last()
         rows += [[f"{size} B, {name}", *medians(told)] for name, told in runs.items()]
     report.table(f"{options.connections} connections with {options.depth} GETs each, under a limit of {options.limit} MiB; "
-                 f"medians of {options.rounds}", ["", "resident % before", "at most", "keys kept %", "cpu µs for a hit"], rows)
+                 f"medians of {options.rounds}",
+                 ["", "resident % before", "at most", "keys kept %", "cpu µs for a hit", "p50 of a single GET, ms"], rows)
 
 
-def measure(server, size, options):
+def measure(bench, server, size, options):
     """The figures of a row."""
     limit, (pid, _) = options.limit << 20, server.processes[0]
     keys = int(limit * max(1, len(server.ports) / 2) / (size + KEY_BYTES))
@@ -48,10 +51,12 @@ def measure(server, size, options):
     time.sleep(options.settle)
     forget_peak(pid)
     before, held, began = peak_bytes(pid), server.call("DBSIZE"), server.cpu_seconds()
+    light = bench.load(nodes=server.ports[:1], test="get", keys=keys, rate=LIGHT_RATE, connections=2, until_closed=True)
     load.run(nodes=server.ports[:1], test="get", keys=keys, connections=options.connections, pipeline=options.depth,
              seconds=options.seconds)
     cpu = server.cpu_seconds() - began
-    return 100 * before / limit, 100 * peak_bytes(pid) / limit, 100 * server.call("DBSIZE") / held, 1e6 * cpu / hits(server)
+    beside = light.outcome()["p50_us"] / 1000
+    return 100 * before / limit, 100 * peak_bytes(pid) / limit, 100 * server.call("DBSIZE") / held, 1e6 * cpu / hits(server), beside
 
 
 def hits(server):

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use korum_tests::harness::cluster::Cluster;
-use korum_tests::harness::resp::request;
+use korum_tests::harness::resp::{Connection, Reply, request};
 use korum_tests::harness::{alone, wait};
 
 use super::fill;
@@ -164,6 +164,69 @@ fn those_that_all_read_deep_pipelines_share_the_buffers_of_their_replies() {
     };
     let missed: Vec<_> = (0..4).map(peak).take_while(|&peak| peak > 110).collect();
     assert!(missed.len() < 4, "{missed:?} %");
+}
+
+#[test]
+fn those_that_all_read_deep_pipelines_of_other_nodes_keys_take_turns_and_cost_few_keys() {
+    const LIMIT: u64 = 96 << 20;
+    let _alone = alone();
+    let peak_and_kept = |_| {
+        let flags = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru --threads 1");
+        let cluster = Cluster::start_with(2, &Vec::from_iter(flags.split(' ')));
+        let keys = format!("--nodes {} --keys 24000", cluster.nodes[0].client);
+        run_load(load(&format!("{keys} --in-turn --size 4000 --connections 2 --pipeline 4")));
+        let count = || cluster.client(0).call("DBSIZE").expect("DBSIZE").integer().expect("a number");
+        let before = count();
+        run_load(load(&format!("{keys} --test get --connections 300 --pipeline 100 --seconds 2")));
+        (100 * cluster.client(0).figure("used_memory_rss_peak") / LIMIT, 100 * count() / before)
+    };
+    let missed: Vec<_> =
+        (0..4).map(peak_and_kept).take_while(|&(peak, kept)| peak > 112 || kept < 90).collect();
+    assert!(missed.len() < 4, "per cent of the limit, and of the keys: {missed:?}");
+}
+
+/// The value of a key; by its number of 60 bytes, for which deep pipelines stand in line, to 30 KB.
+fn value_of(key: usize) -> String {
+    format!("{key:06}").repeat([10, 150, 700, 5000][key % 4])
+}
+
+/// So many clients of the first node, each of which has a key of its own.
+fn owners(cluster: &Cluster, count: usize) -> Vec<(Connection, usize)> {
+    let owner = |key| {
+        let mut client = cluster.client(0);
+        assert!(client.call(&format!("SET {key} {}", value_of(key))).expect("SET").is_ok());
+        (client, key)
+    };
+    (0..count).map(owner).collect()
+}
+
+#[test]
+fn those_that_take_turns_each_get_their_own_replies_in_order_also_while_a_node_is_silent() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(3, &["--maxmemory", "48mb", "--threads", "1"]);
+    let mut clients = owners(&cluster, 200);
+    for (round, depth) in [100, 8, 100, 100].into_iter().enumerate() {
+        if round == 3 {
+            cluster.pause(2);
+        }
+        for (client, key) in &mut clients {
+            let reads = request(&format!("GET {key}")).repeat(depth);
+            // Nothing but `GET`s is relayed.
+            let others = if round == 2 { request(&format!("MGET {key} none {key}")) } else { Vec::new() };
+            client.send(&[reads, others].concat()).expect("a pipeline");
+        }
+        for (client, key) in &mut clients {
+            let value = value_of(*key);
+            assert!(
+                (0..depth).all(|_| client.reply().expect("GET").text() == value),
+                "{key} in round {round}"
+            );
+            if round == 2 {
+                let values = Vec::from_iter(client.reply().expect("MGET").items().iter().map(Reply::text));
+                assert!(values == [&value, "", &value], "{key}");
+            }
+        }
+    }
 }
 
 #[test]

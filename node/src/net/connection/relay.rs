@@ -183,6 +183,12 @@ impl Relay {
         self.bytes += self.asked_bytes;
     }
 
+    /// Does the trip of this seat, which has just begun, lead to another node?
+    pub(super) fn leads_away(&self, seat: usize) -> bool {
+        let trip = &self.trips.by_seat[seat];
+        trip.parts.len() > usize::from(trip.own.is_some())
+    }
+
     /// Sends the lanes of other nodes off, and answers this node's. `began`: a look at the clock before they were filled;
     /// gives one that is taken afterwards.
     pub(super) fn depart(&mut self, node: &Node, began: Tick) -> Tick {

@@ -9,6 +9,7 @@ use korum_protocol::resp::ReplyWriter;
 
 use super::Connection;
 use super::relay::{Relay, Written};
+use super::throng::Ticket;
 use crate::admin::stats::Counter;
 use crate::dispatch::{glance, rights};
 use crate::env::Tick;
@@ -26,6 +27,12 @@ impl Connection {
             && self.luck.allows()
     }
 
+    /// Its trip has ended, well or not.
+    pub(super) fn end_trip(&mut self, ticket: &Ticket) {
+        self.node.rounds.leave(ticket);
+        self.haul = None;
+    }
+
     /// Takes the replies to all of its input from the relay.
     pub(super) fn take_relayed(&mut self, relay: &mut Relay, seat: usize, now: Tick) {
         self.widen_output();
@@ -36,6 +43,7 @@ impl Connection {
 
     /// The same without a trip, for the keys that the relay has noted last; false if they have to run the general way.
     pub(super) fn take_own_rows(&mut self, relay: &mut Relay, now: &mut Tick) -> bool {
+        self.haul = None;
         self.widen_output();
         let out = self.output.copied_mut();
         let written = relay.answer_at_once(&self.node, &self.input, self.session.version, out, now);
@@ -45,6 +53,7 @@ impl Connection {
 
     fn end_relayed(&mut self, Written { count, took }: Written, now: Tick) {
         self.reply_bytes = self.output.len() / count.max(1) as usize;
+        self.read_bytes = Some(self.reply_bytes);
         self.input.clear();
         self.place.client.touch(now, "get");
         let stats = self.node.stats.of(worker_number());

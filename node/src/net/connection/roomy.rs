@@ -136,12 +136,19 @@ impl Connection {
         }
     }
 
+    /// The same before the replies of a batch are put together there, whose length is known.
+    pub(super) fn widen_output_for_batch(&mut self) {
+        if self.batch.unfinished_bytes() > LONG_BYTES {
+            widen(&self.node.kits, &mut self.output);
+        }
+    }
+
     /// Its batch has to wait, or the command behind that may.
     pub(super) fn fit_buffers(&mut self) {
         if self.habit.borrows() {
             fit(&self.node.kits, self.batch.plain_mut());
-            self.fit_output();
         }
+        self.fit_output();
         self.habit = Habit { writes_left: 0, has_waited: true };
     }
 
@@ -162,7 +169,7 @@ impl Connection {
         if bytes > 0 {
             self.habit.has_written(bytes);
         }
-        if has_borrowed || self.habit.borrows() {
+        if has_borrowed || self.habit.borrows() || is_roomy(&self.output) {
             self.give_buffers_back();
         }
         if self.output.capacity() > KEPT_BUFFER_BYTES {

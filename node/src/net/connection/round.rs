@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use korum_protocol::map::PartitionId;
 
+use super::jam::Jam;
 use super::relay::Relay;
 use super::roomy::Gathered;
 use super::talk::KEPT_BUFFER_BYTES;
@@ -69,6 +70,8 @@ struct Chair {
 enum Awaits {
     /// Its client.
     Request,
+    /// The next round, which is to run what it has read.
+    Round,
     /// The end of its trip: its requests are with the relay.
     Relay(Ticket),
     /// Its task, which is to fetch it for this.
@@ -176,6 +179,22 @@ impl Seat {
             }
             chair.connection = Some(connection);
         }
+        self.fetch().await
+    }
+
+    /// The same for one that has [read its requests already](Connection::may_join_round): only a round can relay them.
+    pub(super) async fn join_round(&self, mut connection: Box<Connection>) -> (Box<Connection>, Due) {
+        connection.jam = Jam::default();
+        {
+            let chair = &mut lock(&self.table.chairs).all[self.number];
+            chair.receive(connection, Awaits::Round);
+            chair.bell.wake_by_ref();
+        }
+        self.fetch().await
+    }
+
+    /// Takes the connection back when its task is needed.
+    async fn fetch(&self) -> (Box<Connection>, Due) {
         self.client.woken().await;
         let (mut connection, awaits) = {
             let chair = &mut lock(&self.table.chairs).all[self.number];
@@ -185,9 +204,10 @@ impl Seat {
         connection.rise();
         let due = match awaits {
             Awaits::Request => Due::Look,
+            Awaits::Round => Due::Run,
             // What has begun is answered, also if it is woken to be closed.
             Awaits::Relay(ticket) => {
-                connection.node.rounds.leave(&ticket);
+                connection.end_trip(&ticket);
                 Due::Answer(connection.take_batch(connection.node.clock().now()))
             }
             Awaits::Task(due) => due,
@@ -262,6 +282,18 @@ struct Member {
     due: Due,
 }
 
+impl Member {
+    /// What it has sent does not run in this round if it has to stand in their line.
+    #[inline]
+    fn give_way_to_hauls(&mut self) {
+        if matches!(self.due, Due::Run)
+            && let Some(bytes) = self.connection.haul_to_wait_for()
+        {
+            self.due = Due::Haul(bytes);
+        }
+    }
+}
+
 impl Round {
     /// Takes those that have rung; who is left is in the next round, behind the worker's other tasks.
     fn begin(&mut self, node: &Node, rung: &mut Rung, context: &mut Context<'_>) {
@@ -279,8 +311,12 @@ impl Round {
         for seat in self.rung.drain(..) {
             let chair = &mut chairs[seat];
             // A socket may ring for a connection that has left, or for the one that had the seat before.
-            let is_awaited = matches!(chair.awaits, Awaits::Request);
+            let is_awaited = matches!(chair.awaits, Awaits::Request | Awaits::Round);
             let Some(mut connection) = chair.connection.take_if(|_| is_awaited) else { continue };
+            if matches!(chair.awaits, Awaits::Round) {
+                self.come.push(Member { seat, connection, due: Due::Run });
+                continue;
+            }
             if !connection.is_at_rest() {
                 chair.receive(connection, Awaits::Task(Due::Look));
                 continue;
@@ -297,6 +333,7 @@ impl Round {
         let (view, mut now) = (node.view_guard(), began);
         let mut come = std::mem::take(&mut self.come);
         for mut member in come.drain(..) {
+            member.give_way_to_hauls();
             let Member { seat, connection, due } = &mut member;
             if !matches!(due, Due::Run)
                 || now.since(began) > RUNNING_MAX
@@ -322,6 +359,7 @@ impl Round {
             self.relay.board(node, &view, *seat, &connection.input, &connection.session);
             let (keys, reply_bytes) = self.relay.noted();
             let ticket = node.rounds.join(weight(keys, connection.input.len().max(reply_bytes)));
+            connection.expect_haul_of_trip(if self.relay.leads_away(*seat) { keys } else { 0 });
             chairs[*seat].receive(member.connection, Awaits::Relay(ticket));
         }
         self.come = come;
@@ -341,7 +379,7 @@ impl Round {
             if let Awaits::Relay(ticket) = &chair.awaits
                 && let Some(mut connection) = chair.connection.take()
             {
-                node.rounds.leave(ticket);
+                connection.end_trip(ticket);
                 connection.luck.note(is_well);
                 if is_well {
                     connection.take_relayed(&mut self.relay, seat, *now);
@@ -378,6 +416,7 @@ impl Round {
             if now.since(began) > RUNNING_MAX || unwritten.is_enough() {
                 break;
             }
+            self.members[at].give_way_to_hauls();
             let Member { connection, due, .. } = &mut self.members[at];
             if !matches!(due, Due::Run) || connection.place.client.is_killed() {
                 continue;

@@ -184,6 +184,7 @@ impl Connection {
             stats.add_own(Counter::Commands, self.batch.requests() as u64);
             stats.add_own(Counter::InRows, self.batch.short_len() as u64);
         }
+        self.expect_haul_of_batch();
         // What was not taken is parsed again.
         ahead.forget(&mut parser);
         (self.parser, *self.input, self.ahead) = (parser, input, ahead);

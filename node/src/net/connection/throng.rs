@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Sleep;
 
 /// What may wait at one worker, bytes: 800 short commands, more than it runs in a round trip of some milliseconds.
-const WEIGHT_MAX: usize = 8 << 20;
+pub(super) const WEIGHT_MAX: usize = 8 << 20;
 /// What a batch is taken to need, and each of its commands with its reply, bytes.
 const BATCH_BYTES: usize = 8 << 10;
 const COMMAND_BYTES: usize = 2 << 10;

@@ -165,7 +165,8 @@ pub(super) fn tolerance(limit: u64) -> u64 {
 }
 
 /// So many tenths of the room that buffers have under a limit, bytes.
-pub(super) fn of_buffers(limit: u64, tenths: u64) -> u64 {
+#[must_use]
+pub fn of_buffers(limit: u64, tenths: u64) -> u64 {
     (limit / 10 + reserve(limit)) / 10 * tenths
 }
 

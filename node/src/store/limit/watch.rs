@@ -158,7 +158,7 @@ impl Watch {
         let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
         node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
-        let passing = node.limit.in_transit.load(Relaxed) + node.kits.roomy_bytes();
+        let passing = node.limit.in_transit.load(Relaxed) + node.kits.roomy_bytes() + node.hauls.bytes();
         let buffers = (self.held + passing).min(unexplained);
         // Moving short allocations does nothing about what is kept for long ones.
         let short = (resident - buffers).saturating_sub(allocator::kept_bytes());
