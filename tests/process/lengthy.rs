@@ -103,6 +103,25 @@ fn a_write_of_very_many_short_arguments_holds_up_no_other_partition() {
 }
 
 #[test]
+fn reading_streams_of_very_many_slots_holds_nobody_up_and_keeps_their_order() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(1, &["--threads", "1"]);
+    let (mut client, names) = (patient(&cluster, 0), Vec::from_iter((0..10_000).map(|it| format!("s{it}"))));
+    for some in names.chunks(500) {
+        let entries = Vec::from_iter(some.iter().map(|name| words(&format!("XADD {name} 1 f v"))));
+        client.pipeline(&entries).expect("XADD");
+    }
+    let read = [words(&format!("XREAD STREAMS {}{}", names.join(" "), " 0".repeat(names.len())))];
+    wait::assert_quick("another client", |_| {
+        let mut replies = Vec::new();
+        let work = || replies = client.pipeline(&read).expect("XREAD");
+        let (took, [beside]) = waits_beside(&cluster, 0, ["EXISTS near".to_owned()], work);
+        assert!(replies[0].items().iter().map(|stream| stream.items()[0].text()).eq(names.iter().cloned()));
+        (beside, took / 8)
+    });
+}
+
+#[test]
 fn counting_the_keys_of_a_large_slot_holds_nobody_up() {
     let _alone = alone();
     let (cluster, primary, other) = with_set(0, "20s");

@@ -208,6 +208,16 @@ fn waiting_for_several_slots_ends_by_command_and_with_the_client() {
 }
 
 #[test]
+fn who_leaves_while_its_very_many_keys_are_sorted_by_slots_does_not_go_on_waiting() {
+    let cluster = Cluster::start(1);
+    let keys: String = (0..5000).map(|key| format!(" {{{}}}{key}", key % 2)).collect();
+    let mut gone = cluster.client(0);
+    gone.send(&request(&format!("BLPOP{keys} 0"))).expect("sent");
+    gone.finish().expect("it is open");
+    assert_eq!(gone.rest().expect("it is closed"), (Vec::new(), true));
+}
+
+#[test]
 fn a_primary_has_one_watcher_for_all_workers_of_another_node() {
     let cluster = Cluster::start(2);
     let request = format!("BRPOP {} 0\r\n", keys(&cluster, "key").join(" "));

@@ -120,6 +120,9 @@ def steps(client, count):
     yield "SET of 1000 with 60 KB", lambda: [client.call("SET", key, VALUE[:60_000]) for key in wider]
     yield "MGET of those behind 9000 short ones", lambda: client.call("MGET", *(f"key:{number}" for number in range(9000)), *wider)
     yield "MGET of those alone", lambda: client.call("MGET", *wider)
+    feeds = [f"feed:{number}" for number in range(10_000)]
+    client.pipeline([["XADD", feed, "*", "field", "value"] for feed in feeds])
+    yield "XREAD of 10,000 streams", lambda: client.call("XREAD", "STREAMS", *feeds, *[0] * len(feeds))
     yield "SCAN with COUNT of all keys", lambda: client.call("SCAN", 0, "COUNT", count)
     yield "KEYS *", lambda: client.call("KEYS", "*")
     yield "FLUSHALL", lambda: remove("FLUSHALL")

@@ -33,6 +33,7 @@ use crate::cluster::handed_over::run_of;
 use crate::command::blocking::timeout;
 use crate::env::Tick;
 use crate::env::random::random;
+use crate::executor::drop_aside;
 use crate::net::clients::{Client, Flag, Unblock};
 use crate::net::forward::{Answer, ForwardError};
 use crate::net::peer::Tenure;
@@ -41,7 +42,7 @@ use crate::store::served::Token;
 use crate::store::waiting::Ticket;
 use anchor::anchor;
 use park::{Answered, Outcome, Parked, Parking};
-use several::Several;
+use several::{Layout, Several};
 
 mod anchor;
 mod once;
@@ -66,7 +67,7 @@ pub fn may_wait(spec: &CommandSpec, args: &Args<'_>) -> bool {
 /// Must the command be run between batches? It may wait, or has to be put together from several partitions.
 #[must_use]
 pub fn runs_alone(spec: &CommandSpec, args: &Args<'_>, caller: Caller) -> bool {
-    may_wait(spec, args) || spec.id == CommandId::XRead && Several::of(spec, args, caller).is_some()
+    may_wait(spec, args) || spec.id == CommandId::XRead && Layout::of(spec, args, caller).is_some()
 }
 
 /// What came of one attempt.
@@ -207,11 +208,14 @@ pub async fn run(
     asker: &mut Asker<'_>,
     out: &mut Rope,
 ) {
-    let several = Several::of(spec, args, caller);
+    let _ = asker.client.take_unblock();
+    let request = encoded_request(&args.iter().collect::<Vec<_>>());
+    let several = Several::of_request(spec, &request, args, caller).await.map(Arc::new);
     if let Some(refusal) = several.as_ref().and_then(|_| several::refusal(node, spec, args, caller)) {
         return out.append(&refusal);
     }
-    let admit = |several: &Several| several.admit(&node.wide_waits, node.live.maxmemory_clients() as usize);
+    let admit =
+        |several: &Arc<Several>| several.admit(&node.wide_waits, node.live.maxmemory_clients() as usize);
     let admitted = several.as_ref().filter(|_| may_wait(spec, args)).map(admit);
     if let Some(Err(why)) = admitted {
         return out.append(&error(caller, why));
@@ -224,16 +228,15 @@ pub async fn run(
         spec,
         caller,
         client: asker.client,
-        request: encoded_request(&args.iter().collect::<Vec<_>>()),
+        request,
         slots: slots.unwrap_or_default(),
         until: wait.map(|wait| node.clock().now() + wait),
         token: booth.token,
         is_resumed: false,
         written: Written::default(),
     };
-    let _ = asker.client.take_unblock();
     asker.client.set_blocked_bytes(
-        call.request.len() + call.slots.len() * KEY_BYTES + several.as_ref().map_or(0, Several::memory),
+        call.request.len() + call.slots.len() * KEY_BYTES + several.as_deref().map_or(0, Several::memory),
     );
     let reply = match &several {
         Some(several) => Box::pin(call.run_several(several, may_wait(spec, args))).await,
@@ -242,6 +245,7 @@ pub async fn run(
     asker.session.written.append(std::mem::take(&mut call.written));
     asker.client.end_wait();
     asker.client.set_blocked_bytes(0);
+    several.into_iter().filter(|several| several.is_lengthy()).for_each(drop_aside);
     out.append(&reply);
 }
 

@@ -1,50 +1,33 @@
 //! Commands that wait for keys of several slots, on the client port; `XREAD` of several slots, waiting or not.
 //!
-//! For: asking the partitions of the keys what there is, taking from the first key that has something, and watching
-//! all of them while there is nothing.
-//! Not here: keys of one slot (`blocking`), what happens under a partition's lock (`park`), who watches for whom
-//! (`lookouts`).
-//!
-//! Who waits for keys of one slot is served within the step that brings something. Who waits for several slots only
-//! watches (`KORUM READY`): it is told that something is there, and then takes it like anybody else. So nothing is
-//! reserved that could be lost, and one command takes from one key; but who waits at that key alone may be faster, also
-//! if it came later.
+//! For: taking such a command apart into one for each slot, and putting their answers together.
+//! Not here: keys of one slot (`blocking`), asking and watching the slots (`run`).
 
-use std::collections::{HashMap, VecDeque};
-use std::future::{Future, pending, poll_fn};
-use std::pin::Pin;
+mod run;
+
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::task::Poll;
 
 use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions};
 use korum_protocol::limits::{BULK_BYTES_MAX, KEY_BYTES_MAX};
 use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::decode::encoded_request;
+use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter, reply_length};
 use korum_protocol::rope::Rope;
-use tokio::task::coop::consume_budget;
 
-use super::super::assemble::{DOWN, integer};
 use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::execute;
-use super::super::room::longest_answer;
-use super::super::route::{Port, Route, route};
-use super::anchor::anchor;
-use super::once::Asked;
-use super::park::{Gauge, Parked, Share, is_nothing};
-use super::{Attempt, Blocking, FULL, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle};
-use crate::command::LENGTHY_BYTES;
+use super::super::route::Port;
+use super::error;
+use super::park::{Gauge, Share, is_nothing};
 use crate::command::args::is;
 use crate::command::blocking::ready_request;
-use crate::env::Tick;
 use crate::env::random::random;
 use crate::executor::aside_if;
-use crate::net::clients::Flag;
-use crate::net::forward::Answer;
 use crate::node::Node;
-use crate::store::served::Token;
 
 /// Slots that one command may wait for: in each it takes a place of its own among those who wait, and a node has
 /// 65,536 of them.
@@ -59,9 +42,10 @@ const OPTIONS_MAX: usize = 16;
 const OPTION_BYTES_MAX: usize = 256;
 /// What a slot takes that is waited for, bytes.
 const PART_BYTES: usize = 3 << 10;
+/// Taking a request of so many words apart takes about a millisecond.
+const LENGTHY_WORDS: usize = 4096;
 
 /// A command whose keys are in several slots, as commands on one slot each.
-#[derive(Clone)]
 pub(super) struct Several {
     parts: Vec<Part>,
     /// All keys, in order.
@@ -71,7 +55,6 @@ pub(super) struct Several {
 }
 
 /// What a command has to do with one slot.
-#[derive(Clone)]
 struct Part {
     slot: u16,
     /// Which of all keys are in this slot.
@@ -84,21 +67,15 @@ struct Part {
     watch: Bytes,
 }
 
-impl Several {
-    /// Leave to wait where clients may hold `limit` bytes (0: any), for as long as the share lasts; or the error.
-    pub(super) fn admit(&self, wide: &Arc<Gauge>, limit: usize) -> Result<Option<Share>, &'static str> {
-        match (self.parts.len(), limit) {
-            (slots, _) if slots > SLOTS_MAX => Err(TOO_MANY_SLOTS),
-            (..WIDE_SLOTS, _) | (_, 0) => Ok(None),
-            _ => wide.take_within(self.memory(), self.memory().max(limit / 8 * 7)).map(Some).ok_or(NO_ROOM),
-        }
-    }
+/// How the request of such a command is built.
+pub(super) struct Layout {
+    /// The type from which it takes, if it does.
+    kind: Option<&'static [u8]>,
+    /// Where its keys stand.
+    at: Vec<usize>,
+}
 
-    /// What it takes to wait for all its slots, about, bytes.
-    pub(super) fn memory(&self) -> usize {
-        self.parts.len() * PART_BYTES
-    }
-
+impl Layout {
     /// `None` for a command whose keys are in one slot, and for one that cannot be taken apart.
     pub(super) fn of(spec: &CommandSpec, args: &Args<'_>, caller: Caller) -> Option<Self> {
         if caller.port != Port::Client || !spec.flags.contains(Flags::BLOCKING) {
@@ -117,9 +94,48 @@ impl Several {
         let at: Vec<usize> = keys.collect();
         let each = if kind.is_some() { 1 } else { 2 };
         let options = [args.part(1, at[0]), args.tail(at[0] + each * at.len())];
-        if options.iter().any(|words| words.len() > OPTIONS_MAX || words.bytes() > OPTION_BYTES_MAX) {
-            return None;
+        let are_few = |words: &Args<'_>| words.len() <= OPTIONS_MAX && words.bytes() <= OPTION_BYTES_MAX;
+        options.iter().all(are_few).then_some(Self { kind, at })
+    }
+}
+
+impl Several {
+    /// Leave to wait where clients may hold `limit` bytes (0: any), for as long as the share lasts; or the error.
+    pub(super) fn admit(&self, wide: &Arc<Gauge>, limit: usize) -> Result<Option<Share>, &'static str> {
+        match (self.parts.len(), limit) {
+            (slots, _) if slots > SLOTS_MAX => Err(TOO_MANY_SLOTS),
+            (..WIDE_SLOTS, _) | (_, 0) => Ok(None),
+            _ => wide.take_within(self.memory(), self.memory().max(limit / 8 * 7)).map(Some).ok_or(NO_ROOM),
         }
+    }
+
+    /// What it takes to wait for all its slots, about, bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.parts.len() * PART_BYTES
+    }
+
+    /// As [`Self::of`], of a whole `request` with these `args`; where nobody waits for it if those are very many.
+    pub(super) async fn of_request(
+        spec: &'static CommandSpec,
+        request: &Bytes,
+        args: &Args<'_>,
+        caller: Caller,
+    ) -> Option<Self> {
+        if args.len() < LENGTHY_WORDS || Layout::of(spec, args, caller).is_none() {
+            return Self::of(spec, args, caller);
+        }
+        let request = request.clone();
+        aside_if(true, move || Self::of(spec, &RequestParser::unlimited().whole(&request)?, caller)).await
+    }
+
+    /// Does it take long to go through its keys, or to drop it?
+    pub(super) fn is_lengthy(&self) -> bool {
+        2 * self.keys.len() >= LENGTHY_WORDS
+    }
+
+    /// `None` for a command without a [`Layout`].
+    pub(super) fn of(spec: &CommandSpec, args: &Args<'_>, caller: Caller) -> Option<Self> {
+        let Layout { kind, at } = Layout::of(spec, args, caller)?;
         let mut places: HashMap<u16, usize> = HashMap::new();
         let mut slots: Vec<(u16, Vec<usize>)> = Vec::new();
         for (number, &at) in at.iter().enumerate() {
@@ -199,241 +215,6 @@ pub(super) fn refusal(
     batch.run_apart(node, args, caller, |call| execute::run(spec.id, call));
     let reply = std::mem::take(batch.plain_mut());
     (reply.copied().first() == Some(&b'-')).then_some(reply)
-}
-
-impl Blocking<'_> {
-    /// Runs the command; if `waits`, until there is something or waiting has ended.
-    pub(super) async fn run_several(&mut self, several: &Several, waits: bool) -> Rope {
-        let mut unseen = Vec::new();
-        let at_once = if several.takes {
-            self.take_first(several, &mut unseen).await
-        } else {
-            self.read_all(several).await
-        };
-        match at_once {
-            Some(reply) => reply,
-            None if waits => self.watch_all(several, unseen).await,
-            None => {
-                let mut reply = Rope::new();
-                ReplyWriter::holding(&mut reply, self.caller.version).null_array();
-                reply
-            }
-        }
-    }
-
-    /// Takes from the first key that has something. Parts that nobody serves now are left `unseen`.
-    async fn take_first<'a>(&mut self, several: &'a Several, unseen: &mut Vec<&'a Part>) -> Option<Rope> {
-        let deadline = self.node.request_deadline();
-        let asked = self.ask_all(several, |part| &part.look).await;
-        let mut found = Vec::new();
-        for (part, asked) in several.parts.iter().zip(asked) {
-            let step = self.answer(asked, part.slot, &part.look, false, deadline).await;
-            let Step::Reply(reply) = step else {
-                unseen.push(part);
-                continue;
-            };
-            let first = integer(reply.copied()).and_then(|first| usize::try_from(first).ok());
-            if let Some(&number) = first.and_then(|first| part.numbers.get(first)) {
-                found.push((number, part));
-            }
-        }
-        found.sort_unstable_by_key(|(number, _)| *number);
-        for (_, part) in found {
-            let is_late = self.node.clock().now() >= deadline;
-            match if is_late { Step::NotExecuted } else { self.take(part, deadline).await } {
-                Step::Reply(reply) if is_nothing(reply.copied()) => {}
-                Step::Reply(reply) => return Some(reply),
-                Step::NotExecuted | Step::Over(_) => unseen.push(part),
-            }
-        }
-        None
-    }
-
-    /// Asks one part after the other, until those of this node have said more than an answer may.
-    async fn ask_all(&self, several: &Several, request: fn(&Part) -> &Bytes) -> Vec<Asked> {
-        let (mut all, mut bytes) = (Vec::with_capacity(several.parts.len()), 0);
-        for part in &several.parts {
-            let asked = all.push_mut(self.ask(&self.node.view(), part.slot, request(part)));
-            if let Asked::Here(batch) = asked {
-                bytes += batch.out.len();
-            }
-            if !several.takes && bytes > longest_answer(self.node) {
-                break;
-            }
-            consume_budget().await;
-        }
-        all
-    }
-
-    /// Takes what one part has, which may be nothing.
-    async fn take(&mut self, part: &Part, deadline: Tick) -> Step {
-        let asked = self.ask(&self.node.view(), part.slot, &part.run);
-        self.answer(asked, part.slot, &part.run, true, deadline).await
-    }
-
-    /// Reads all parts, each at a moment of its own; `None` if none has anything.
-    async fn read_all(&mut self, several: &Several) -> Option<Rope> {
-        let deadline = self.node.request_deadline();
-        let asked = self.ask_all(several, |part| &part.run).await;
-        let (mut replies, mut bytes) = (Vec::with_capacity(several.parts.len()), 0);
-        for (part, asked) in several.parts.iter().zip(asked) {
-            let reply = self.insist(asked, part.slot, &part.run, false, deadline).await;
-            if reply.copied().first() == Some(&b'-') {
-                return Some(reply);
-            }
-            bytes += reply.len();
-            replies.push(reply);
-            if bytes > longest_answer(self.node) {
-                break;
-            }
-            consume_budget().await;
-        }
-        let (several, version) = (several.clone(), self.caller.version);
-        aside_if(bytes >= LENGTHY_BYTES, move || several.joined(&replies, version).map(Rope::into_held)).await
-    }
-
-    /// Waits until one of the parts has something, and takes or answers it. Those that were `unseen` at first
-    /// get a last look when its time ends.
-    async fn watch_all(&mut self, several: &Several, unseen: Vec<&Part>) -> Rope {
-        let (node, caller) = (self.node, self.caller);
-        self.client.set_flag(Flag::Blocked, true);
-        let watcher = |part| -> Watcher<'_> {
-            if several.takes {
-                Box::pin(watch_in_line(node, caller, part))
-            } else {
-                Box::pin(watch(node, caller, part))
-            }
-        };
-        let mut watchers: Vec<_> = several.parts.iter().map(watcher).collect();
-        let mut told = VecDeque::new();
-        let over = loop {
-            let Some((at, reply)) = told.pop_front() else {
-                tokio::select! {
-                    biased;
-                    next = node.heralds.hear(first(&mut watchers)) => told.push_back(next),
-                    over = self.ends() => break over,
-                }
-                continue;
-            };
-            if !several.takes || reply.copied().first() == Some(&b'-') {
-                return reply;
-            }
-            let part = &several.parts[at];
-            // The others go on meanwhile: one may stand before it in the line of a partition.
-            let step = tokio::select! {
-                biased;
-                step = self.take(part, node.request_deadline()) => step,
-                never = async { loop { told.push_back(first(&mut watchers).await) } } => never,
-            };
-            watchers[at] = match step {
-                Step::Reply(reply) if !is_nothing(reply.copied()) => return reply,
-                // Somebody was faster.
-                Step::Reply(_) => watcher(part),
-                // Where a copy does not answer, there may be reads and no writes: without a pause the two would take
-                // turns, and nobody else this thread.
-                Step::NotExecuted | Step::Over(_) => Box::pin(async move {
-                    node.changed_within(LOOK_AGAIN).await;
-                    watch_in_line(node, caller, part).await
-                }),
-            };
-        };
-        drop(watchers);
-        for part in unseen.into_iter().filter(|_| matches!(over, Over::Time)) {
-            let reply = self.last_look(part.slot, &part.run).await;
-            if !is_nothing(reply.copied()) {
-                return reply;
-            }
-        }
-        self.over(&over)
-    }
-}
-
-/// Tells what came to one part.
-type Watcher<'a> = Pin<Box<dyn Future<Output = Rope> + Send + 'a>>;
-
-/// As [`watch`], for a command that takes: behind others of this node that do the same.
-async fn watch_in_line(node: &Arc<Node>, caller: Caller, part: &Part) -> Rope {
-    let (post, word) = node.lookouts.join(&part.watch, caller);
-    if let Some(word) = word {
-        let Some(_share) = node.parked.take(part.watch.len()) else { return error(caller, FULL) };
-        if let Ok(reply) = word.await {
-            return reply;
-        }
-    }
-    // Boxed, since few of those who wait come so far.
-    let reply = Box::pin(watch(node, caller, part)).await;
-    post.pass_on(&reply);
-    reply
-}
-
-/// The first that tells something, and what; it is silent from then on.
-async fn first(watchers: &mut [Watcher<'_>]) -> (usize, Rope) {
-    poll_fn(|context| {
-        for (at, watcher) in watchers.iter_mut().enumerate() {
-            if let Poll::Ready(reply) = watcher.as_mut().poll(context) {
-                *watcher = Box::pin(pending());
-                return Poll::Ready((at, reply));
-            }
-        }
-        Poll::Pending
-    })
-    .await
-}
-
-/// Waits for something, wherever the slot is served; the reply tells what, or why it cannot be waited for. Dropping it
-/// takes it away from where it waits.
-async fn watch(node: &Arc<Node>, caller: Caller, part: &Part) -> Rope {
-    let (mut patience, mut request) = (Patience::default(), part.watch.clone());
-    loop {
-        let begun = node.clock().now();
-        match watch_once(node, caller, part.slot, &mut request).await {
-            Some(reply) if !is_nothing(reply.copied()) => return reply,
-            Some(_) | None => {}
-        }
-        if patience.is_over(node, begun) {
-            return error(caller, DOWN);
-        }
-        node.changed_within(LOOK_AGAIN).await;
-    }
-}
-
-/// `request`: from now on as it means the same later.
-async fn watch_once(node: &Arc<Node>, caller: Caller, slot: u16, request: &mut Bytes) -> Option<Rope> {
-    let view = node.view();
-    if let Route::Forward(target, _) = route(&view, node.id(), caller.port, [slot]) {
-        if !Box::pin(anchor(node, caller, target, slot, request)).await {
-            return None;
-        }
-        // Nobody asks whether it was served: it takes nothing.
-        let token = Token { node: node.id().0, booth: 0, number: 0 };
-        let mut waiting =
-            node.forwards_for_keys().send_waiting(target, caller.to_bytes(), token, false, request);
-        return match waiting.wait().await.ok()?.next()? {
-            Answer::Reply(reply) => Some(reply),
-            Answer::NotExecuted | Answer::Unknown => None,
-        };
-    }
-    // What is over in a moment is boxed: each slot of each client would keep the room.
-    let mut batch = match Box::pin(attempt(node, &view, request, caller, None)).await {
-        Attempt::Executed(batch) if batch.has_pending() => return None,
-        Attempt::Executed(batch) => batch,
-        Attempt::ServedBefore => return None,
-        Attempt::Parked(Parked { partition, era, ticket, fixed, receiver }) => {
-            if let Some(fixed) = fixed {
-                *request = fixed;
-            }
-            let place = Place { node, partition, era, ticket };
-            let answered = receiver.await.ok()?;
-            drop(place);
-            let mut batch = Box::new(Batch::new(random()));
-            batch.adopt(node, caller, partition, answered);
-            batch
-        }
-    };
-    match Box::pin(settle(node, &mut batch, request, node.request_deadline())).await {
-        Step::Reply(reply) => Some(reply),
-        Step::NotExecuted | Step::Over(_) => None,
-    }
 }
 
 impl Several {
