@@ -24,6 +24,8 @@ pub enum Counter {
     InRows,
     /// Commands that a relay has answered (`net::connection::relay`).
     Relayed,
+    /// Batches of reads that had to wait for their turn (`net::connection::haul`).
+    HaulsDelayed,
     /// Connections accepted.
     Connections,
     /// Connections refused because there were too many.

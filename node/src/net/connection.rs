@@ -98,7 +98,7 @@ pub struct Connection {
     pub(super) commands_max: usize,
     /// What a reply of its last batch had on average.
     reply_bytes: usize,
-    /// The same of the keys that it has last read of other nodes.
+    /// The same of its last reads that were forwarded or relayed.
     read_bytes: Option<usize>,
     /// Of its batch or its trip, until the replies are there.
     haul: Option<Haul>,
@@ -240,11 +240,10 @@ impl Connection {
                     due = if self.output.is_empty() { Due::End } else { Due::Write };
                 }
                 Due::ReadOn | Due::Run if let Some(bytes) = self.haul_to_wait_for() => due = Due::Haul(bytes),
-                Due::Haul(bytes) => {
-                    Box::pin(self.wait_to_haul(bytes)).await;
-                    (self, due) =
-                        if self.may_join_round() { seat.join_round(self).await } else { (self, Due::Run) };
-                }
+                Due::Haul(bytes) => match Box::pin(self.wait_to_haul(bytes)).await {
+                    true => (self, due) = seat.join_round(self).await,
+                    false => due = Due::Run,
+                },
                 Due::ReadOn | Due::Run => {
                     self.read_on();
                     let began = self.node.clock().now();
@@ -439,7 +438,7 @@ impl Connection {
                 Box::pin(self.batch.finish_part(&self.node, input, deadline, self.node.portion())).await;
             drop((waiting, for_memory));
             ticket.iter().for_each(|ticket| self.node.rounds.leave(ticket));
-            self.read_bytes = self.batch.bytes_of_a_read().or(self.read_bytes);
+            self.note_reads();
             if self.batch.is_unfinished() {
                 // What does not fit a portion is forwarded again for each.
                 self.commands_max = self.commands_max.min(self.batch.len()).div_ceil(2);

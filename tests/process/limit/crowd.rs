@@ -227,6 +227,7 @@ fn those_that_take_turns_each_get_their_own_replies_in_order_also_while_a_node_i
             }
         }
     }
+    assert!(cluster.client(0).figure("hauls_delayed") > 0);
 }
 
 #[test]

@@ -33,7 +33,6 @@ use crate::cluster::handed_over::run_of;
 use crate::command::blocking::timeout;
 use crate::env::Tick;
 use crate::env::random::random;
-use crate::executor::drop_aside;
 use crate::net::clients::{Client, Flag, Unblock};
 use crate::net::forward::{Answer, ForwardError};
 use crate::net::peer::Tenure;
@@ -210,7 +209,7 @@ pub async fn run(
 ) {
     let _ = asker.client.take_unblock();
     let request = encoded_request(&args.iter().collect::<Vec<_>>());
-    let several = Several::of_request(spec, &request, args, caller).await.map(Arc::new);
+    let several = Several::of(spec, &request, args, caller).await.map(Arc::new);
     if let Some(refusal) = several.as_ref().and_then(|_| several::refusal(node, spec, args, caller)) {
         return out.append(&refusal);
     }
@@ -245,7 +244,6 @@ pub async fn run(
     asker.session.written.append(std::mem::take(&mut call.written));
     asker.client.end_wait();
     asker.client.set_blocked_bytes(0);
-    several.into_iter().filter(|several| several.is_lengthy()).for_each(drop_aside);
     out.append(&reply);
 }
 

@@ -6,6 +6,7 @@
 mod run;
 
 use std::collections::HashMap;
+use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,7 +27,7 @@ use super::park::{Gauge, Share, is_nothing};
 use crate::command::args::is;
 use crate::command::blocking::ready_request;
 use crate::env::random::random;
-use crate::executor::aside_if;
+use crate::executor::{blocking, drop_aside};
 use crate::node::Node;
 
 /// Slots that one command may wait for: in each it takes a place of its own among those who wait, and a node has
@@ -42,8 +43,8 @@ const OPTIONS_MAX: usize = 16;
 const OPTION_BYTES_MAX: usize = 256;
 /// What a slot takes that is waited for, bytes.
 const PART_BYTES: usize = 3 << 10;
-/// Taking a request of so many words apart takes about a millisecond.
-const LENGTHY_WORDS: usize = 4096;
+/// Taking a request of so many keys apart takes about a millisecond.
+const LENGTHY_KEYS: usize = 2048;
 
 /// A command whose keys are in several slots, as commands on one slot each.
 pub(super) struct Several {
@@ -114,28 +115,30 @@ impl Several {
         self.parts.len() * PART_BYTES
     }
 
-    /// As [`Self::of`], of a whole `request` with these `args`; where nobody waits for it if those are very many.
-    pub(super) async fn of_request(
+    /// Of a whole `request` with these `args`, if it has a [`Layout`]; made where nobody waits for it if its keys are very many.
+    pub(super) async fn of(
         spec: &'static CommandSpec,
         request: &Bytes,
         args: &Args<'_>,
         caller: Caller,
     ) -> Option<Self> {
-        if args.len() < LENGTHY_WORDS || Layout::of(spec, args, caller).is_none() {
-            return Self::of(spec, args, caller);
+        let layout = Layout::of(spec, args, caller)?;
+        if layout.at.len() < LENGTHY_KEYS {
+            return Some(Self::new(spec, args, layout));
         }
         let request = request.clone();
-        aside_if(true, move || Self::of(spec, &RequestParser::unlimited().whole(&request)?, caller)).await
+        let new = move || {
+            Self::new(spec, &RequestParser::unlimited().whole(&request).expect("it is whole"), layout)
+        };
+        Some(blocking(new).await.expect("that thread ends only with this one"))
     }
 
-    /// Does it take long to go through its keys, or to drop it?
-    pub(super) fn is_lengthy(&self) -> bool {
-        2 * self.keys.len() >= LENGTHY_WORDS
+    /// Does it take long to go through its keys, or to drop them?
+    fn is_lengthy(&self) -> bool {
+        self.keys.len() >= LENGTHY_KEYS
     }
 
-    /// `None` for a command without a [`Layout`].
-    pub(super) fn of(spec: &CommandSpec, args: &Args<'_>, caller: Caller) -> Option<Self> {
-        let Layout { kind, at } = Layout::of(spec, args, caller)?;
+    fn new(spec: &CommandSpec, args: &Args<'_>, Layout { kind, at }: Layout) -> Self {
         let mut places: HashMap<u16, usize> = HashMap::new();
         let mut slots: Vec<(u16, Vec<usize>)> = Vec::new();
         for (number, &at) in at.iter().enumerate() {
@@ -163,7 +166,15 @@ impl Several {
             Part { slot, numbers, look, run, watch }
         };
         let keys = at.iter().map(|&at| Bytes::copy_from_slice(&args[at])).collect();
-        Some(Self { parts: slots.into_iter().map(part).collect(), keys, takes: kind.is_some() })
+        Self { parts: slots.into_iter().map(part).collect(), keys, takes: kind.is_some() }
+    }
+}
+
+impl Drop for Several {
+    fn drop(&mut self) {
+        if self.is_lengthy() {
+            drop_aside((take(&mut self.parts), take(&mut self.keys)));
+        }
     }
 }
 

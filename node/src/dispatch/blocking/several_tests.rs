@@ -15,7 +15,8 @@ fn several_at(port: Port, line: &str) -> Option<Several> {
     let mut parser = RequestParser::new(RequestLimits::default());
     assert!(matches!(parser.parse(&request), Ok(Parsed::Request { .. })));
     let args = parser.args(&request);
-    Several::of(resolve(&args).expect("a command"), &args, caller(port))
+    let spec = resolve(&args).expect("a command");
+    Layout::of(spec, &args, caller(port)).map(|layout| Several::new(spec, &args, layout))
 }
 
 fn several(line: &str) -> Several {

@@ -1,7 +1,7 @@
 //! Under a memory limit, connections that fetch much from other nodes take turns.
 //!
 //! For: hundreds of deep pipelines, or of `MGET`s of long values. Each such *haul* holds its replies several times while it
-//! waits, however small its portion is. In line a connection holds its requests only, and those that ask for little pass.
+//! waits, however small its portion is. In line a connection holds no replies, and those that ask for little pass.
 //! Not here: the order of the line (`dock`), how much one batch may gather (`portion`), requests that stay unread
 //! (`throng`), replies that wait for a client (`jam`).
 //!
@@ -19,6 +19,7 @@ use self::dock::Dock;
 pub(super) use self::dock::Haul;
 use super::Connection;
 use super::throng::WEIGHT_MAX;
+use crate::admin::stats::Counter;
 use crate::dispatch::glance::SIGHTS_BYTES_MAX;
 use crate::executor::worker_number;
 use crate::net::large::LARGE_REQUEST_BYTES;
@@ -79,31 +80,49 @@ impl Hauls {
 }
 
 impl Connection {
-    /// The bytes that the reads of its next batch are expected to bring, if it has to [wait](Self::wait_to_haul) for that.
+    /// What the reads of its next batch are expected to take, up to a turn's bytes, if it has to [wait](Self::wait_to_haul) for that.
     #[inline]
     pub(super) fn haul_to_wait_for(&self) -> Option<usize> {
         let may_wait = self.node.live.maxmemory() > 0
             && self.session.port != PortKind::Cluster
             && self.haul.is_none()
             && self.node.hauls.dock().has_line()
-            && self.output.is_empty()
+            && self.output.len() + self.jam.unsent.bytes() == 0
             && !self.is_midway();
-        let front = || &self.input[..self.input.len().min(LARGE_REQUEST_BYTES)];
-        let asked = || self.bytes_of(keys_read(front(), self.commands_max));
-        may_wait.then(asked).filter(|&bytes| bytes >= HAUL_BYTES_MIN)
+        may_wait.then(|| self.asked_bytes()).filter(|&bytes| bytes >= HAUL_BYTES_MIN)
     }
 
-    /// Waits for its turn, and begins a haul of so many bytes or of a turn's.
-    pub(super) async fn wait_to_haul(&mut self, bytes: usize) {
+    fn asked_bytes(&self) -> usize {
+        let (front, mut bytes) = (&self.input[..self.input.len().min(LARGE_REQUEST_BYTES)], 0);
+        for keys in keys_read(front).take(self.commands_max) {
+            bytes += self.bytes_of(keys);
+            if bytes >= TURN_BYTES {
+                return TURN_BYTES;
+            }
+        }
+        bytes
+    }
+
+    /// Waits for its turn, and begins a haul of so many bytes. Messages wait too, as they would for its batch.
+    /// True if it may join a round then: it is as if that had just read its requests.
+    pub(super) async fn wait_to_haul(&mut self, bytes: usize) -> bool {
+        self.node.stats.of(worker_number()).add_own(Counter::HaulsDelayed, 1);
         self.travel_light();
-        self.node.hauls.dock().stand_in_line(bytes.min(TURN_BYTES)).await;
-        self.expect_haul(bytes.min(TURN_BYTES));
+        tokio::select! {
+            biased;
+            () = self.place.client.killed() => {}
+            () = self.node.hauls.dock().turn(bytes) => {}
+        }
+        self.expect_haul(bytes);
         self.borrow_kit();
+        self.needs_no_kit() && !self.place.client.is_killed()
     }
 
-    /// Behind that: is it as if it had been at rest, and a round had just read its requests?
-    pub(super) fn may_join_round(&self) -> bool {
-        self.needs_no_kit() && self.jam.unsent.bytes() == 0 && !self.place.client.is_killed()
+    /// To be done when other nodes have answered its batch.
+    pub(super) fn note_reads(&mut self) {
+        if self.node.live.maxmemory() > 0 {
+            self.read_bytes = self.batch.bytes_of_a_read().or(self.read_bytes);
+        }
     }
 
     /// To be done when a batch has been taken.
@@ -149,20 +168,15 @@ impl Connection {
     }
 }
 
-/// How many keys those of the first `most` requests name that only read.
-fn keys_read(mut input: &[u8], most: usize) -> usize {
-    let (mut parser, mut keys) = (RequestParser::default(), 0);
-    for _ in 0..most {
-        let Ok(Parsed::Request { consumed }) = parser.parse(input) else { break };
-        let args = parser.args(&input[..consumed]);
-        if let Ok(spec) = resolve(&args)
-            && spec.flags.contains(Flags::READONLY)
-        {
-            keys += key_positions(spec, &args).map_or(0, Iterator::count);
-        }
-        input = &input[consumed..];
-    }
-    keys
+/// For each whole request, how many keys it names if it only reads.
+fn keys_read(mut input: &[u8]) -> impl Iterator<Item = usize> {
+    let mut parser = RequestParser::default();
+    std::iter::from_fn(move || {
+        let Ok(Parsed::Request { consumed }) = parser.parse(input) else { return None };
+        let args = parser.args(input.split_off(..consumed)?);
+        let read = resolve(&args).ok().filter(|spec| spec.flags.contains(Flags::READONLY));
+        Some(read.and_then(|spec| key_positions(spec, &args).ok()).map_or(0, Iterator::count))
+    })
 }
 
 #[cfg(test)]
@@ -173,7 +187,7 @@ mod tests {
     fn only_keys_that_whole_requests_read_are_expected_to_bring_something() {
         let input =
             b"GET a\r\nSET b long\r\nPING\r\nNOTHING x\r\nGET\r\nMGET c d e\r\n*2\r\n$3\r\nGET\r\n$1\r\n";
-        assert_eq!([0, 5, 6, 100].map(|most| keys_read(input, most)), [0, 1, 4, 4]);
+        assert_eq!(Vec::from_iter(keys_read(input)), [1, 0, 0, 0, 0, 3]);
     }
 
     #[test]

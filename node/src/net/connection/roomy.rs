@@ -1,8 +1,8 @@
 //! Long replies are written into a few buffers that all connections of a worker use in turn.
 //!
-//! For: the memory of those who wait for nothing, and so need a buffer for a moment only. With one in each kit it would grow
+//! For: the memory of those who wait for nothing, or no longer, and so need a buffer for a moment only. With one in each kit it would grow
 //! with the connections of a round; freed each time, it would be fresh pages, which take longer than sending what is in them.
-//! Not here: the buffers of short replies and of batches that wait (`kit`), how much a batch or a round gathers (`take`,
+//! Not here: the buffers of short replies and of batches while they wait (`kit`), how much a batch or a round gathers (`take`,
 //! `round`).
 
 use std::mem::{replace, take};

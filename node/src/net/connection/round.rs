@@ -13,6 +13,8 @@
 //!     │                              │ └───────── answered ───────┘ │
 //!     └──── killed, has messages ────┴───── anything else is due ───┘
 //! ```
+//!
+//! One that has waited for its turn among hauls (`haul`) comes back with its requests, and rings itself.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -182,7 +184,7 @@ impl Seat {
         self.fetch().await
     }
 
-    /// The same for one that has [read its requests already](Connection::may_join_round): only a round can relay them.
+    /// The same for one that has [read its requests already](Connection::wait_to_haul): only a round can relay them.
     pub(super) async fn join_round(&self, mut connection: Box<Connection>) -> (Box<Connection>, Due) {
         connection.jam = Jam::default();
         {
@@ -283,7 +285,7 @@ struct Member {
 }
 
 impl Member {
-    /// What it has sent does not run in this round if it has to stand in their line.
+    /// What it has sent does not run in this round if it has to wait for its turn among hauls.
     #[inline]
     fn give_way_to_hauls(&mut self) {
         if matches!(self.due, Due::Run)

@@ -65,6 +65,8 @@ impl Connection {
         if self.jam.unsent.bytes() == 0 && self.write_at_once()? {
             return Ok(());
         }
+        // The client may never read: from here on its replies count as its own.
+        self.haul = None;
         if self.queued_bytes() > 0 {
             self.step_aside();
         }
@@ -74,11 +76,10 @@ impl Connection {
         Ok(())
     }
 
-    /// The client may never read what is to be written: its long request, or its haul, holds nobody up meanwhile.
+    /// The client may never read what is to be written: its long request holds nobody up meanwhile.
     fn step_aside(&mut self) {
         self.turn.iter_mut().for_each(Turn::give_way);
         self.inflow = None;
-        self.haul = None;
     }
 
     /// As [`Self::write_out`], as far as the socket takes it without waiting; false if something is left.

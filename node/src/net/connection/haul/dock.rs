@@ -67,7 +67,7 @@ impl Dock {
     }
 
     /// Waits for the turn of who asks for so many bytes. Safe to cancel.
-    pub async fn stand_in_line(&self, bytes: usize) {
+    pub async fn turn(&self, bytes: usize) {
         let in_line = InLine { dock: self, place: lock(&self.0).place_for(bytes) };
         poll_fn(|context| {
             let mut state = lock(&self.0);
@@ -132,7 +132,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_asks_for_less_goes_sooner_but_nobody_is_passed_for_ever() {
         let dock = Arc::new(Dock::default());
-        let waiter = |bytes| -> Waiter<'_> { (bytes, Box::pin(dock.stand_in_line(bytes))) };
+        let waiter = |bytes| -> Waiter<'_> { (bytes, Box::pin(dock.turn(bytes))) };
         let (mut line, mut order) = (vec![waiter(100), waiter(99), waiter(30)], Vec::new());
         for _ in 0..6 {
             let under_way = dock.begin(1, WEIGHT_MAX);
@@ -153,7 +153,7 @@ mod tests {
         let _never_ends = dock.begin(1, WEIGHT_MAX);
         let [first, second] = [1, 2].map(|bytes| {
             let dock = Arc::clone(&dock);
-            tokio::spawn(async move { dock.stand_in_line(bytes).await })
+            tokio::spawn(async move { dock.turn(bytes).await })
         });
         tokio::time::sleep(Duration::from_millis(5)).await;
         assert!(!first.is_finished() && !second.is_finished());
