@@ -12,6 +12,7 @@ mod dock;
 use std::sync::Arc;
 
 use korum_protocol::command::{Flags, key_positions, resolve};
+use korum_protocol::placement::slot::slot_of;
 use korum_protocol::resp::Parsed;
 use korum_protocol::resp::request::RequestParser;
 
@@ -21,6 +22,7 @@ use super::Connection;
 use super::throng::WEIGHT_MAX;
 use crate::admin::stats::Counter;
 use crate::dispatch::glance::SIGHTS_BYTES_MAX;
+use crate::dispatch::{alone, blocking};
 use crate::executor::worker_number;
 use crate::net::large::LARGE_REQUEST_BYTES;
 use crate::net::session::PortKind;
@@ -80,7 +82,7 @@ impl Hauls {
 }
 
 impl Connection {
-    /// What the reads of its next batch are expected to take, up to a turn's bytes, if it has to [wait](Self::wait_to_haul) for that.
+    /// What its next batch is expected to bring from other nodes, up to a turn's bytes, if it has to [wait](Self::wait_to_haul) for that.
     #[inline]
     pub(super) fn haul_to_wait_for(&self) -> Option<usize> {
         let may_wait = self.node.live.maxmemory() > 0
@@ -94,7 +96,9 @@ impl Connection {
 
     fn asked_bytes(&self) -> usize {
         let (front, mut bytes) = (&self.input[..self.input.len().min(LARGE_REQUEST_BYTES)], 0);
-        for keys in keys_read(front).take(self.commands_max) {
+        let view = self.node.view_guard();
+        let is_away = |slot| !self.node.store().is_served(view.partition_of_slot(slot));
+        for keys in reads(front, is_away).take(self.commands_max) {
             bytes += self.bytes_of(keys);
             if bytes >= TURN_BYTES {
                 return TURN_BYTES;
@@ -168,14 +172,20 @@ impl Connection {
     }
 }
 
-/// For each whole request, how many keys it names if it only reads.
-fn keys_read(mut input: &[u8]) -> impl Iterator<Item = usize> {
+/// For each whole request up to one that ends a batch, how many reads of slots that are away it brings.
+fn reads(mut input: &[u8], is_away: impl Fn(u16) -> bool) -> impl Iterator<Item = usize> {
     let mut parser = RequestParser::default();
     std::iter::from_fn(move || {
         let Ok(Parsed::Request { consumed }) = parser.parse(input) else { return None };
         let args = parser.args(input.split_off(..consumed)?);
-        let read = resolve(&args).ok().filter(|spec| spec.flags.contains(Flags::READONLY));
-        Some(read.and_then(|spec| key_positions(spec, &args).ok()).map_or(0, Iterator::count))
+        let Ok(spec) = resolve(&args) else { return Some(0) };
+        if alone::runs_alone(spec, &args) || blocking::may_wait(spec, &args) {
+            return None;
+        }
+        let keys = key_positions(spec, &args).ok().filter(|_| spec.flags.contains(Flags::READONLY));
+        let (slots, mut last) = (keys.into_iter().flatten().map(|at| slot_of(&args[at])), None);
+        // A command whose keys are in one slot is a single read.
+        Some(slots.filter(|&slot| last.replace(slot) != Some(slot) && is_away(slot)).count())
     })
 }
 
@@ -184,10 +194,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_keys_that_whole_requests_read_are_expected_to_bring_something() {
-        let input =
-            b"GET a\r\nSET b long\r\nPING\r\nNOTHING x\r\nGET\r\nMGET c d e\r\n*2\r\n$3\r\nGET\r\n$1\r\n";
-        assert_eq!(Vec::from_iter(keys_read(input)), [1, 0, 0, 0, 0, 3]);
+    fn only_what_the_next_batch_reads_of_other_nodes_is_expected_to_bring_something() {
+        let reads = |input: &str| Vec::from_iter(reads(input.as_bytes(), |slot| slot != slot_of(b"own")));
+        assert_eq!(reads("GET a\nGET own\nSET b long\nPING\nNOTHING x\nGET\nGET cut"), [1, 0, 0, 0, 0, 0]);
+        assert_eq!(reads("MGET a own b c\nMGET {a}1 {a}2\nWAIT 0 0\nGET a\n"), [3, 1]);
+        assert_eq!(reads("GET a\nBLPOP a 0\nGET a\n"), [1]);
     }
 
     #[test]
