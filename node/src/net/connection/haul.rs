@@ -35,7 +35,7 @@ const KIT_BYTES: usize = 96 << 10;
 /// Replies are there so many times: in frames, and put together.
 const COPIES: usize = 2;
 /// The hauls of all workers have so many tenths of the room for buffers.
-const BUFFER_TENTHS: u64 = 3;
+const BUFFER_TENTHS: u64 = 2;
 /// And this part of what is not used of the limit.
 const FREE_PART: u64 = 4;
 /// So many of a worker may be under way however large they are: one slow read holds nobody up.
@@ -211,6 +211,6 @@ mod tests {
         };
         let cases =
             [(100_000, 96, 96), (100_000, 56, 96), (100_000, 1000, 1000), (1 << 20, 96, 96), (100_000, 9, 1)];
-        assert_eq!(cases.map(until_full), [(11, 3), (46, 13), (106, 30), (4, 8), (10, 2)]);
+        assert_eq!(cases.map(until_full), [(7, 1), (42, 11), (71, 20), (4, 8), (7, 1)]);
     }
 }
