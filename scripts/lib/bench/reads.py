@@ -12,6 +12,7 @@ from bench.report import Report, medians
 from bench.servers import fields_of, forget_peak
 
 KEY_BYTES = 40  # with what a server needs for it
+FILLING_BYTES = 16_000  # under way on each connection that fills a server
 LIGHT_RATE = 200  # requests per second of the other client
 
 
@@ -47,7 +48,7 @@ def measure(bench, server, size, options):
     """The figures of a row."""
     limit, (pid, _) = options.limit << 20, server.processes[0]
     keys = int(limit * max(1, len(server.ports) / 2) / (size + KEY_BYTES))
-    load.run(nodes=server.ports, keys=keys, in_turn=True, size=size, connections=4, pipeline=4)
+    load.run(nodes=server.ports, keys=keys, in_turn=True, size=size, connections=4, pipeline=max(4, FILLING_BYTES // (size + KEY_BYTES)))
     time.sleep(options.settle)
     forget_peak(pid)
     before, held, began = peak_bytes(pid), server.call("DBSIZE"), server.cpu_seconds()
