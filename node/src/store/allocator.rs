@@ -43,6 +43,10 @@ const PAGES_KEPT: [(mi_option_t, usize); 2] = [(41, 8), (36, 2)];
 const TINY_BYTES_MAX: usize = 512;
 /// Longer allocations have a space of their own, bytes: a slab would have eight of them or fewer.
 pub const SHORT_BYTES_MAX: usize = 7 << 10;
+/// Longer ones are not moved, bytes: the gap that this would close keeps less than an eighth of them resident.
+pub(super) const MOVED_BYTES_MAX: usize = 32 << 10;
+/// What moving one frees at least, bytes.
+pub(super) const GAP_BYTES_MIN: usize = extents::GAIN_MIN as usize * space::UNIT_BYTES;
 
 /// The allocator of the process.
 pub struct Allocator;
@@ -152,6 +156,18 @@ unsafe impl GlobalAlloc for Allocator {
             },
         }
     }
+}
+
+/// An empty row of this `capacity`, if a gap closes when a long row that begins with `items` moves there.
+#[expect(unsafe_code, reason = "a row cannot be told where to lie")]
+pub(super) fn row_instead_of<T>(items: &[T], capacity: usize) -> Option<Vec<T>> {
+    let (place, layout) = (items.as_ptr().cast(), Layout::array::<T>(capacity).ok()?);
+    if Home::of(place, layout) != Home::Space {
+        return None;
+    }
+    let moved = space::take_instead_of(place, layout.size())?;
+    // SAFETY: a row lies in the space, so this is the allocator of the process, and it gives such a layout from there.
+    Some(unsafe { Vec::from_raw_parts(moved.cast(), 0, capacity) })
 }
 
 /// What an allocation of so many bytes takes, which is the next size of which nothing is lost.

@@ -2,7 +2,7 @@
 //!
 //! For: memory that the allocator can give back. It gives back whole pages, of 64 KiB and more; where most of a page has
 //! been removed or evicted, the rest still holds it. What stands there is copied, and the allocator finds a place for it,
-//! if it can in a page that it has.
+//! if it can in a page that it has. Among long allocations it gives back all of a gap but its ends, so gaps are made fewer.
 //! Not here: how much is wasted (`limit`), what is moved and how (`mover`).
 
 mod mover;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use korum_protocol::map::{PartitionId, Row};
 
 pub use self::mover::{Mover, Scattered};
-use super::allocator::{self, SLAB_BYTES};
+use super::allocator::{self, GAP_BYTES_MIN, SLAB_BYTES};
 use super::limit::again::Again;
 use super::partition::Partition;
 use super::partitions::Held;
@@ -94,7 +94,7 @@ async fn round(node: &Node, lasting: &mut u64) -> bool {
     // What was left belongs to the threads that had asked for it.
     node.executor().on_each(allocator::tidy);
     allocator::give_gaps_back();
-    slabs_left + pages_left >= worth
+    slabs_left + pages_left + mover.closed * GAP_BYTES_MIN / SLAB_BYTES >= worth
 }
 
 async fn walk(node: &Node, mover: &mut Mover) {

@@ -1,4 +1,4 @@
-"""What a key costs: resident bytes above key and value; fragmentation; what goes back to the system.
+"""What a key costs: resident bytes above key and value; fragmentation; what goes back to the system, also among keys that stay.
 
 Each server is filled with keys of 16 bytes, with small and larger values, with and without a deadline; and with
 collections of the kinds that applications keep by the thousand.
@@ -12,13 +12,15 @@ import time
 import uuid
 
 from bench import load
-from bench.report import Report, median, ratio
+from bench.report import Report, median, medians, ratio
 from bench.servers import wait_for
 from local import Problem
 from resp import Connection, ReplyError, encode
 
 KEY_BYTES = 16
 ROUNDS_SIZES = ("20..60", "100..200", "30..400", "10..30", "64..64")
+THINNED_SIZES = ("3000..7000", "8000", "7500..16000", "16000..32000", "32000..64000")
+THINNED_PARTS = (2, 5)
 DAY_MS = 86_400_000
 NOW_MS = 1_800_000_000_000
 
@@ -46,19 +48,22 @@ COLLECTIONS = {
 def add_arguments(parser):
     parser.add_argument("--counts", type=int, nargs="+", default=[1_000_000, 5_000_000], help="keys, ascending")
     parser.add_argument("--sizes", type=int, nargs="+", default=[8, 64], help="bytes of values")
-    parser.add_argument("--part", choices=("all", "bytes", "collections", "fragmentation"), default="all")
+    parser.add_argument("--part", choices=("all", "bytes", "collections", "fragmentation", "thinning"), default="all")
     parser.add_argument("--rounds", type=int, default=1, help="fresh servers for the bytes of each kind of key; medians are shown")
     parser.add_argument("--collections", default="", metavar="TEXT", help="only the kinds with this in their names")
     parser.add_argument("--collection-mib", type=float, default=200, help="of requests that fill a server with one kind")
     parser.add_argument("--refills", type=int, default=10, help="how often half of the keys are deleted and written again")
     parser.add_argument("--refill-keys", type=int, default=1_000_000, help="keys of the part about fragmentation")
+    parser.add_argument("--thinned-sizes", nargs="+", default=THINNED_SIZES, help="bytes of values in the part about thinning")
+    parser.add_argument("--thinned-mib", type=float, default=500, help="of values there")
     parser.add_argument("--settle", type=float, default=1.0, help="seconds from filling to measuring")
-    parser.add_argument("--give-back", type=float, default=5.0, help="seconds from deleting all to measuring what stays")
+    parser.add_argument("--give-back", type=float, default=5.0, help="seconds from deleting to measuring what stays")
 
 
 def run(bench, options):
     report = Report(options.json, bench.versions("theirs"))
-    for name, part in (("bytes", per_key), ("collections", per_item), ("fragmentation", fragmentation)):
+    for name, part in (("bytes", per_key), ("collections", per_item), ("fragmentation", fragmentation),
+                       ("thinning", thinning)):
         if options.part in ("all", name):
             part(bench, options, report)
 
@@ -121,11 +126,16 @@ def per_item(bench, options, report):
 def fill_with(server, request, count):
     """Sends a request for so many keys, whose numbers take the place of its first eight `#`."""
     front, back = request.split(b"#" * 8, 1)
+    send_all(server, (b"%b%08d%b" % (front, number, back) for number in range(count)))
+
+
+def send_all(server, requests):
+    """A hundred at a time; an error is a problem."""
+    requests = iter(requests)
     with Connection(server.ports[0], timeout=30) as connection:
-        for first in range(0, count, 100):
-            numbers = range(first, min(count, first + 100))
-            connection.send(b"".join(b"%b%08d%b" % (front, number, back) for number in numbers))
-            for reply in (connection.read() for _ in numbers):
+        while some := list(itertools.islice(requests, 100)):
+            connection.send(b"".join(some))
+            for reply in (connection.read() for _ in some):
                 if isinstance(reply, ReplyError):
                     raise Problem(f"{server.name}: {reply}")
 
@@ -157,6 +167,28 @@ def fragmentation(bench, options, report):
         f"resident over allocated, after {options.refills} rounds of deleting and refilling half of {count:,} keys "
         f"with other sizes; what stays {options.give_back:.0f} s after all were deleted",
         ["", "at first", "after", "after MiB", "stays MiB", "stays %"], rows,
+    )
+
+
+def thinning(bench, options, report):
+    """Keys are deleted by chance, as when they expire, and nothing takes their place."""
+    rows = collections.defaultdict(list)
+    for sizes, _, start in itertools.product(options.thinned_sizes, range(options.rounds), starters(bench)):
+        server, ends = start(), [int(size) for size in sizes.split("..")]
+        empty, count = account(server), int(options.thinned_mib * (1 << 20) * len(ends) / sum(ends))
+        load.fill(server, count, size=sizes, connections=4, pipeline=4)
+        keys, request, figures = random.sample(range(count), count), load.template("DEL"), []
+        for part in THINNED_PARTS:
+            gone, keys = keys[count // part:], keys[:count // part]
+            send_all(server, [request % key for key in gone])
+            time.sleep(options.give_back)
+            figures.append(over(account(server), empty))
+        rows[f"{sizes} B, {server.name}"].append(figures)
+        bench.end_last()
+    report.table(
+        f"resident over allocated, {options.give_back:.0f} s after keys of {options.thinned_mib:.0f} MiB were deleted by chance; "
+        f"medians of {options.rounds}",
+        ["", *(f"1 of {part} is left" for part in THINNED_PARTS)], [[name, *medians(told)] for name, told in rows.items()],
     )
 
 

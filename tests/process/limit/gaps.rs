@@ -55,6 +55,27 @@ fn slabs_that_have_all_lost_a_little_are_moved_together() {
     });
 }
 
+#[test]
+fn values_of_some_pages_give_back_those_that_they_shared_with_others() {
+    let _alone = alone();
+    // The two pages at the ends of each gap are half of it.
+    let value = "v".repeat(8000);
+    for write in ["SET", "RPUSH"] {
+        let cluster = Cluster::start_with(1, &["--maxmemory", "256mb", "--threads", "1"]);
+        let (mut client, pairs) = (cluster.client(0), FILLED_BYTES as usize / value.len());
+        repeat(&mut client, &[&format!("{write} #a {value}"), &format!("{write} #b {value}")], 0..pairs);
+        let full = resident_bytes(cluster.pid(0));
+        repeat(&mut client, &["DEL #a"], 0..pairs);
+        wait::so("three quarters of that are given back", || {
+            resident_bytes(cluster.pid(0)) < full - FILLED_BYTES / 4 * 3
+        });
+        let read = if write == "SET" { "GET" } else { "LPOP" };
+        assert!(
+            (0..pairs).all(|key| client.call(&format!("{read} {key}b")).expect("a value").text() == value)
+        );
+    }
+}
+
 /// Fills a node by these lines, and deletes nine tenths of the keys with these names.
 fn thin_out(lines: &[&str], names: &[&str]) {
     let _alone = alone();

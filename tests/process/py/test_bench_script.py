@@ -151,8 +151,9 @@ class Runs(unittest.TestCase):
 
     def test_memory(self):
         words = ["--counts", 1000, 2000, "--sizes", 8, "--refill-keys", 2000, "--refills", 1, "--rounds", 2, "--settle", 0.1, "--give-back", 0.1]
+        words += ["--thinned-sizes", "8000..9000", "--thinned-mib", 1]
         _, told = self.script("memory", *words, "--collections", "100 UUIDs", "--collection-mib", 1)
-        self.assertEqual([len(table["rows"]) for table in told["tables"]], [4, 1, 2])
+        self.assertEqual([len(table["rows"]) for table in told["tables"]], [4, 1, 2, 2])
 
     def test_limit(self):
         _, told = self.script("limit", "--times", 0.01, "--sizes", 1000, "2000..9000", "--cases", "alone", "copies", "join")

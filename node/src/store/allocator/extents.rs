@@ -1,6 +1,6 @@
 //! Which units of a space are free.
 //!
-//! For: room of a length that fits, giving it back, and which free room the system may have back.
+//! For: room of a length that fits, giving it back, which free room the system may have back, and which gap is worth closing.
 //! Not here: memory, locks (`space`).
 //!
 //! A free extent is used, and may have memory, or fresh, and has none. Neighbours of the same kind are one. Each stands
@@ -16,6 +16,10 @@ const LOOKS: usize = 8;
 /// enough for anything, while the pages that it shares with them stay resident. The longer it may be, the more
 /// often fresh pages are taken for used ones.
 const FRESH_MIN: u32 = 32;
+/// What stays resident of a gap, units: the pages at its ends are shared with its neighbours, which is one page on average.
+const EDGES: u32 = 4;
+/// An allocation moves if that frees so many of those.
+pub const GAIN_MIN: u32 = EDGES / 2;
 
 /// What is known of a unit at which a free extent begins or ends.
 #[derive(Clone, Copy, Default, Debug)]
@@ -191,17 +195,34 @@ impl<'a> Extents<'a> {
     /// Room of so many units, used room before fresh.
     pub fn take(&mut self, length: u32) -> Option<u32> {
         let found = self.find(&self.used, length).or_else(|| self.find(&self.fresh, length))?;
-        let (extent, kind) = self.remove(found);
-        self.insert(extent.start + length..extent.end, kind);
-        Some(extent.start)
+        Some(self.take_front(found, length))
+    }
+
+    fn take_front(&mut self, start: u32, length: u32) -> u32 {
+        let (extent, kind) = self.remove(start);
+        self.insert(start + length..extent.end, kind);
+        start
+    }
+
+    /// Fresh room for what is `taken`, if less stays resident of gaps once it has moved there: since those beside it
+    /// become one, or since it fills another.
+    pub fn take_instead_of(&mut self, taken: Range<u32>) -> Option<u32> {
+        let (length, free_at) = (taken.end - taken.start, |unit| self.at(unit).map_or(0, |(free, _)| free));
+        let (before, behind) = (free_at(taken.start.checked_sub(1)?), free_at(taken.end));
+        let found = self.find(&self.fresh, length)?;
+        let gap = free_at(found);
+        let lost = |gaps: [u32; 3]| gaps.iter().map(|&gap| gap.min(EDGES)).sum::<u32>();
+        let is_apart = found != taken.end && found + gap != taken.start;
+        let gains =
+            lost([before, behind, gap]) >= lost([before + length + behind, gap - length, 0]) + GAIN_MIN;
+        (is_apart && gains).then(|| self.take_front(found, length))
     }
 
     /// Room behind what is taken, from `start` up to `end`, if it is free.
     pub fn take_behind(&mut self, start: u32, end: u32) -> bool {
         let is_free = self.at(start).is_some_and(|(length, _)| end - start <= length);
         if is_free {
-            let (extent, kind) = self.remove(start);
-            self.insert(end..extent.end, kind);
+            self.take_front(start, end - start);
         }
         is_free
     }
@@ -285,7 +306,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_taken_is_taken_once_and_comes_back(steps in vec((0..6_u8, 1..90_u32, any::<prop::sample::Index>()), 1..300)) {
+        fn what_is_taken_is_taken_once_and_comes_back(steps in vec((0..7_u8, 1..90_u32, any::<prop::sample::Index>()), 1..300)) {
             let mut units = vec![Unit::default(); UNITS as usize];
             let mut extents = Extents::new();
             extents.grow(&mut units);
@@ -315,6 +336,13 @@ mod tests {
                         prop_assert!(spare.whole.start <= spare.used.start && spare.used.end <= spare.whole.end);
                         extents.give(spare.whole, Kind::Fresh);
                     },
+                    6 if !taken.is_empty() => {
+                        let at = which.index(taken.len());
+                        if let Some(start) = extents.take_instead_of(taken[at].clone()) {
+                            let moved = start..start + taken[at].len() as u32;
+                            extents.give(std::mem::replace(&mut taken[at], moved), Kind::Used);
+                        }
+                    }
                     _ => {}
                 }
                 check(&extents, &taken);
@@ -340,6 +368,40 @@ mod tests {
         extents.give(gap..last, Kind::Fresh);
         extents.give(last..last + 10, Kind::Used);
         assert_eq!(extents.take(23), Some(first));
+    }
+
+    #[test]
+    fn moving_closes_most_gaps_and_comes_to_an_end() {
+        let mut units = vec![Unit::default(); 10_000];
+        let mut extents = Extents::new();
+        extents.grow(&mut units);
+        let mut take = |length| extents.take(length).map(|start| start..start + length).unwrap();
+        let (gone, mut taken): (Vec<_>, Vec<_>) = (0..800)
+            .map(|number| take(8 + number % 5))
+            .partition(|extent| extent.start.count_ones() % 2 == 0);
+        gone.into_iter().for_each(|extent| extents.give(extent, Kind::Fresh));
+        let gaps = |extents: &Extents<'_>, taken: &[Range<u32>]| {
+            taken.iter().filter(|extent| extents.at(extent.end).is_some_and(|(gap, _)| gap > 1)).count()
+        };
+        let before = gaps(&extents, &taken);
+        let moves = [(); 5].map(|()| {
+            let moved = taken.iter_mut().filter_map(|extent| {
+                let start = extents.take_instead_of(extent.clone())?;
+                let place = start..start + extent.len() as u32;
+                extents.give(std::mem::replace(extent, place), Kind::Used);
+                // As the space does, which keeps a 24th.
+                while extents.used() > 200 {
+                    let spare = extents.spare(256, false).unwrap();
+                    extents.give(spare.whole, Kind::Fresh);
+                }
+                Some(())
+            });
+            moved.count()
+        });
+        check(&extents, &taken);
+        let left = gaps(&extents, &taken);
+        assert!(left < before / 3 && moves[4] == 0, "{left} of {before} gaps after {moves:?}");
+        assert!(moves.iter().sum::<usize>() < 2 * (before - left), "{moves:?} for {before} - {left}");
     }
 
     #[test]

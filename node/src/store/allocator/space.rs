@@ -40,6 +40,8 @@ static TAKEN: AtomicUsize = AtomicUsize::new(0);
 static CEILING: AtomicUsize = AtomicUsize::new(usize::MAX);
 /// So many bytes may [linger](let_linger).
 static LINGERING_MAX: AtomicUsize = AtomicUsize::new(0);
+/// So many of them also at the ceiling.
+static LINGERING_SURE: AtomicUsize = AtomicUsize::new(0);
 /// The most that was taken since that was last set, and in the time before, bytes.
 static PEAKS: [AtomicUsize; 2] = [AtomicUsize::new(0), AtomicUsize::new(0)];
 
@@ -94,6 +96,19 @@ pub fn take(bytes: usize) -> Option<*mut u8> {
     Some(REGION.at(start as usize * UNIT_BYTES))
 }
 
+/// Memory for the so many bytes that begin at `place`, if moving them there closes a gap. None while the pager has much to give
+/// back: who frees the old place would have to help it, under a partition's lock.
+pub fn take_instead_of(place: *const u8, bytes: usize) -> Option<*mut u8> {
+    let (old, length) = (unit_at(place), units(bytes));
+    let mut extents = lock();
+    if extents.used() > to_keep(&extents).0 + WORKER_BYTES_MAX / UNIT_BYTES {
+        return None;
+    }
+    let start = extents.take_instead_of(old..old + length)?;
+    count(length, 0);
+    Some(REGION.at(start as usize * UNIT_BYTES))
+}
+
 fn unit_at(place: *const u8) -> u32 {
     (REGION.offset_of(place) / UNIT_BYTES) as u32
 }
@@ -138,24 +153,34 @@ pub unsafe fn resize(place: *const u8, old: usize, new: usize) -> bool {
     true
 }
 
-/// From now on hardly any memory is kept free that would make long allocations more than so many bytes. The caller gives it
-/// back, unless it is much: the pager may have to wait for a processor.
+/// From now on hardly any memory is kept free that would make long allocations more than so many bytes, but for what is sure
+/// to [linger](let_linger). The caller gives it back, unless it is much: the pager may have to wait for a processor.
 pub fn keep_within(bytes: u64) {
     CEILING.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
     keep_below_ceiling(lock());
 }
 
-/// Beside what is always kept, up to so many bytes of what was taken lately stay until this is called twice more. Buffers
-/// of long requests and replies are wanted again at once, and a fresh page takes longer than sending what is in it.
-pub fn let_linger(bytes: u64) {
+/// Beside what is always kept, up to so many `bytes` of what was taken lately stay until this is called twice more; the
+/// `sure` ones whatever the ceiling is. Buffers of long requests and replies are wanted again at once, and a fresh page takes
+/// longer than sending what is in it.
+pub fn let_linger(bytes: u64, sure: u64) {
     let _extents = lock();
     LINGERING_MAX.store(usize::try_from(bytes).unwrap_or(usize::MAX), Relaxed);
+    LINGERING_SURE.store(usize::try_from(sure).unwrap_or(usize::MAX), Relaxed);
     PEAKS[1].store(PEAKS[0].swap(taken(), Relaxed), Relaxed);
 }
 
 /// The bytes of [`kept`] that are about to go, unless they are wanted again.
 pub fn lingering() -> usize {
-    kept().saturating_sub(usual(taken() / UNIT_BYTES) * UNIT_BYTES).min(LINGERING_MAX.load(Relaxed))
+    let (kept, taken) = (kept(), taken() / UNIT_BYTES);
+    let unusual = kept.saturating_sub(usual(taken) * UNIT_BYTES).min(LINGERING_MAX.load(Relaxed));
+    unusual.max(kept.min(freed_lately(taken, &LINGERING_SURE) * UNIT_BYTES))
+}
+
+/// Units by which more than so many were taken lately, up to the `most` bytes.
+fn freed_lately(taken: usize, most: &AtomicUsize) -> usize {
+    let peak = PEAKS[0].load(Relaxed).max(PEAKS[1].load(Relaxed)) / UNIT_BYTES;
+    peak.saturating_sub(taken).min(most.load(Relaxed) / UNIT_BYTES)
 }
 
 /// Free units that are always kept beside so many taken ones, while memory is not short.
@@ -163,7 +188,7 @@ fn usual(taken: usize) -> usize {
     (taken / KEPT_PART).max(KEPT_BYTES_MIN / UNIT_BYTES)
 }
 
-/// Is too much resident, so that nothing may be kept free?
+/// Is too much resident, so that what is free is given back without a pause?
 pub fn is_at_ceiling() -> bool {
     taken() >= CEILING.load(Relaxed)
 }
@@ -179,17 +204,20 @@ pub(super) fn give_back() {
     keep_little(lock());
 }
 
+/// How many free units may keep their memory, and whether that is fewer than usual.
+fn to_keep(extents: &Extents<'_>) -> (usize, bool) {
+    let taken = extents.len() as usize - extents.free();
+    let (usual, room) = (usual(taken), (CEILING.load(Relaxed) / UNIT_BYTES).saturating_sub(taken));
+    // Half of the room stays free: at the ceiling writes are slowed down.
+    let lingering = freed_lately(taken, &LINGERING_MAX).min(room / 2);
+    let least = taken / KEPT_PART_PRESSING + freed_lately(taken, &LINGERING_SURE);
+    (room.min(usual + lingering).max(least), room < usual)
+}
+
 /// Gives free memory to the system, if there is much.
 fn keep_little(mut extents: MutexGuard<'static, Extents<'static>>) {
     loop {
-        let taken = extents.len() as usize - extents.free();
-        let usual = usual(taken);
-        let room = (CEILING.load(Relaxed) / UNIT_BYTES).saturating_sub(taken);
-        let peak = PEAKS[0].load(Relaxed).max(PEAKS[1].load(Relaxed)) / UNIT_BYTES;
-        // Half of the room stays free: at the ceiling writes are slowed down.
-        let lingering =
-            peak.saturating_sub(taken).min(LINGERING_MAX.load(Relaxed) / UNIT_BYTES).min(room / 2);
-        let (kept, is_pressing) = (room.clamp(taken / KEPT_PART_PRESSING, usual + lingering), room < usual);
+        let (kept, is_pressing) = to_keep(&extents);
         let Some(excess) = extents.used().checked_sub(kept).filter(|excess| *excess > 0) else { return };
         if excess > WORKER_BYTES_MAX / UNIT_BYTES && worker().is_some() {
             return pager::give_back();

@@ -122,19 +122,23 @@ fn what_lingers_is_bounded_and_goes() {
         drop(Vec::from_iter((0..count).map(|_| space_piece(1 << 20))));
         lingering_bytes()
     };
-    (0..2).for_each(|_| let_linger(MOST));
+    (0..2).for_each(|_| let_linger(MOST, 0));
     assert!(lingering_behind(12) > 0 && kept_bytes() >= 12 << 20);
     assert!(lingering_behind(40) > MOST / 2 && kept_bytes() <= MOST + (4 << 20));
     for lingers in [true, false] {
-        let_linger(MOST);
+        let_linger(MOST, 0);
         space::give_back();
         assert_eq!(lingering_bytes() > 0, lingers);
     }
-    lingering_behind(40);
+    let_linger(MOST, 2 << 20);
     keep_within(0);
+    let sure = lingering_behind(40);
+    assert!((1 << 20..=2 << 20).contains(&sure) && sure == kept_bytes(), "{sure}");
+    let_linger(MOST, 0);
+    space::give_back();
     space::assert_unused();
     keep_within(u64::MAX);
-    let_linger(0);
+    let_linger(0, 0);
 }
 
 fn space_piece(bytes: usize) -> Piece {

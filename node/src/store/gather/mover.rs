@@ -3,8 +3,9 @@
 //! For: counting what is used of each page, copying each kind of allocation, and going on where it got tired.
 //! Not here: when that is worth while (`gather`); what a value consists of, which each says itself.
 //!
-//! Moving changes nothing but addresses. The pool says which of its slabs are to be left. Of mimalloc nothing has to be known
-//! but the size of its pages; if that is another, or other things stand there too, something is moved in vain.
+//! Moving changes nothing but addresses. The pool says which of its slabs are to be left, and the space where a long row or
+//! string closes a gap. Of mimalloc nothing has to be known but the size of its pages; if that is another, or other things
+//! stand there too, something is moved in vain.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::take;
@@ -15,10 +16,14 @@ use bytes::Bytes;
 use hashbrown::HashTable;
 use smallvec::{Array, SmallVec};
 
-use crate::store::allocator::{Leaving, SHORT_BYTES_MAX, SLAB_BYTES, fitting, slab_at};
+use crate::store::allocator::{
+    Leaving, MOVED_BYTES_MAX, SHORT_BYTES_MAX, SLAB_BYTES, fitting, row_instead_of, slab_at,
+};
 
 /// Bytes that are copied in about the time of a look.
 const LOOK_BYTES: usize = 512;
+/// The same into pages that the system has to make.
+const FRESH_BYTES: usize = 128;
 /// The same of a name that is searched for among others.
 const SEARCHED_BYTES: usize = 64;
 /// What mimalloc can give back or use for other sizes: that much, as a power of two.
@@ -39,6 +44,8 @@ pub trait Scattered {
 #[derive(Debug, Default)]
 pub struct Mover {
     pub(super) leaving: Leaving,
+    /// Gaps among long allocations that it has closed.
+    pub(super) closed: usize,
     /// Bytes that are used of pages, by their numbers.
     used: HashMap<usize, usize, RandomState>,
     errand: Errand,
@@ -54,7 +61,7 @@ pub struct Mover {
 /// What a mover does with what it is shown.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Errand {
-    /// Empties slabs, and counts pages.
+    /// Empties slabs, closes gaps among long allocations, and counts pages.
     #[default]
     Survey,
     /// Empties pages.
@@ -176,6 +183,20 @@ impl Mover {
         }
     }
 
+    /// Where a row of this `capacity` that begins with `items` is to be moved, if it is a long one.
+    #[inline]
+    fn long_row<T>(&mut self, items: &[T], capacity: usize) -> Option<Vec<T>> {
+        let bytes = capacity * size_of::<T>();
+        let is_meant = (SHORT_BYTES_MAX + 1..=MOVED_BYTES_MAX).contains(&bytes);
+        if !is_meant || self.errand != Errand::Survey || !self.trail.is_empty() {
+            return None;
+        }
+        let moved = row_instead_of(items, capacity)?;
+        self.closed += 1;
+        self.left = self.left.saturating_sub(bytes / FRESH_BYTES);
+        Some(moved)
+    }
+
     #[inline]
     fn empties(&self, slab: usize) -> bool {
         self.errand == Errand::Survey && self.leaving.has(slab)
@@ -183,6 +204,10 @@ impl Mover {
 
     /// Moves the items of a row; here and below, not what they hold elsewhere.
     pub fn row<T>(&mut self, row: &mut Vec<T>) {
+        if let Some(mut moved) = self.long_row(row, row.capacity()) {
+            moved.append(row);
+            *row = moved;
+        }
         self.look(row, row.capacity() * size_of::<T>(), Vec::as_ptr, |row| {
             let mut moved = Vec::with_capacity(row.capacity());
             moved.append(row);
@@ -258,8 +283,13 @@ impl Mover {
 
     /// Moves bytes, unless somebody else has them.
     pub fn bytes(&mut self, bytes: &mut Bytes) {
-        if bytes.is_unique() {
-            self.look(bytes, bytes.len(), |bytes| bytes.as_ptr(), |bytes| Bytes::copy_from_slice(bytes));
+        if !bytes.is_unique() {
+            return;
         }
+        if let Some(mut moved) = self.long_row(bytes, bytes.len()) {
+            moved.extend_from_slice(bytes);
+            *bytes = moved.into();
+        }
+        self.look(bytes, bytes.len(), |bytes| bytes.as_ptr(), |bytes| Bytes::copy_from_slice(bytes));
     }
 }

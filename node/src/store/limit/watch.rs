@@ -47,6 +47,12 @@ const FALL_PART: u64 = 256;
 const LINGERING_PART: u64 = 32;
 /// and so many bytes.
 const LINGERING_BYTES_MAX: u64 = 64 << 20;
+/// So many of those stay also while too much is resident, unless a write waits for that: about what the buffers of a worker's
+/// forwarded replies differ by from one moment to the next.
+const SURE_BYTES_MAX: u64 = 3 << 20;
+/// So much stays free however much is unwanted, bytes: those gaps may be among short allocations, and a ceiling that is
+/// reached makes the pager hurry.
+const UNPRESSED_BYTES: u64 = 256 << 10;
 /// After so long far above the limit all primaries give in full, unless any key may go: well before writes are
 /// refused (`PATIENCE`).
 const STUCK: Duration = Duration::from_millis(500);
@@ -163,15 +169,14 @@ impl Watch {
         // Moving short allocations does nothing about what is kept for long ones.
         let short = (resident - buffers).saturating_sub(allocator::kept_bytes());
         node.limit.overhead.note_waste(short, data, node.clients.len());
-        if self.shedding.is_none() && buffers <= data.max(DATA_MIN) / HELD_PART {
-            self.learn(node, lasting - buffers, data);
-        }
+        let may_learn = self.shedding.is_none() && buffers <= data.max(DATA_MIN) / HELD_PART;
+        let unwanted = if may_learn { self.learn(node, lasting - buffers, data) } else { 0 };
         let limit = node.live.maxmemory();
         self.pages.follow(data, allocator::long_bytes(), resident, limit);
-        let ceiling = self.long_ceiling(resident + node.limit.overhead.reserved(data, limit), limit);
+        let ceiling =
+            self.long_ceiling(resident + node.limit.overhead.reserved(data, limit), unwanted, limit);
+        let_linger(node, limit);
         allocator::keep_within(if is_swollen { 0 } else { ceiling });
-        let share = if limit == 0 { u64::MAX } else { limit / LINGERING_PART };
-        allocator::let_linger(share.min(LINGERING_BYTES_MAX));
         allocator::give_back();
         let over = lasting.saturating_sub(self.held + node.limit.overhead.base() + data);
         let part = data.max(DATA_MIN) / TIDY_PART;
@@ -187,7 +192,8 @@ impl Watch {
     }
 
     /// So many bytes are resident beside buffers and what lingers. Room that data has left is no loss while that keeps to the limit.
-    fn learn(&mut self, node: &Node, resident: u64, data: u64) {
+    /// Gives the bytes of that room if it does not: more keys would go for them, unless the system has them first.
+    fn learn(&mut self, node: &Node, resident: u64, data: u64) -> u64 {
         let (overhead, vacant) = (&node.limit.overhead, self.vacancy.look(resident, data));
         let is_within = resident + overhead.reserved(data, self.limit) <= self.limit + tolerance(self.limit);
         let most = if node.limit.is_gathering.load(Relaxed) && node.limit.ration.is_on() && node.may_evict() {
@@ -196,18 +202,25 @@ impl Watch {
             u64::MAX
         };
         overhead.learn(most.min(resident - if is_within { vacant } else { 0 }), data, &mut self.losses);
+        if is_within { 0 } else { vacant }
     }
 
     /// What long allocations may take with what is kept free for them, bytes. Those of clients count: what makes way for
-    /// them here is no data.
-    fn long_ceiling(&mut self, resident: u64, limit: u64) -> u64 {
+    /// them here is no data. So many bytes of what is kept are `unwanted`.
+    fn long_ceiling(&mut self, resident: u64, unwanted: u64, limit: u64) -> u64 {
         if limit == 0 {
             return u64::MAX;
         }
+        let (taken, kept) = (allocator::long_bytes(), allocator::kept_bytes());
         // It seems less while room for a long value is not filled yet.
-        let seen = resident.saturating_sub(allocator::long_bytes() + allocator::kept_bytes());
+        let seen = resident.saturating_sub(taken + kept);
         self.beside_long = seen.max(self.beside_long.min(limit).saturating_sub(limit / FALL_PART));
-        (limit + limit / NEAR_PART).saturating_sub(self.beside_long)
+        let ceiling = (limit + limit / NEAR_PART).saturating_sub(self.beside_long);
+        if unwanted > 0 {
+            ceiling.min(taken + kept.saturating_sub(unwanted).max(UNPRESSED_BYTES))
+        } else {
+            ceiling
+        }
     }
 
     /// Finds out whose data fills the node, now and then and with each map, while it is nearly full.
@@ -227,6 +240,12 @@ impl Watch {
             self.weighed = now;
         }
     }
+}
+
+fn let_linger(node: &Node, limit: u64) {
+    let bytes = if limit == 0 { u64::MAX } else { limit / LINGERING_PART }.min(LINGERING_BYTES_MAX);
+    let writes_wait = node.limit.swell.is_felt() || node.limit.is_awaited() || node.limit.ration.is_on();
+    allocator::let_linger(bytes, if writes_wait { 0 } else { bytes.min(SURE_BYTES_MAX) });
 }
 
 fn warn_if_too_small(node: &Node, limit: u64) {
