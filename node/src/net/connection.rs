@@ -285,7 +285,7 @@ impl Connection {
         if !self.batch.is_empty() {
             self.answer_in_parts().await?;
         }
-        self.haul = None;
+        self.end_haul();
         self.input.advance(consumed);
         if consumed > 0 {
             self.leave_buffer(consumed);

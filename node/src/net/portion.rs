@@ -86,7 +86,8 @@ impl Portions {
 impl Node {
     /// Bytes of replies after which a batch asks for no more until they are written.
     pub(super) fn portion(&self) -> usize {
-        self.portions.portion(self.live.maxmemory_clients()).min(self.hauls.portion())
+        let turn = if self.live.maxmemory() > 0 { self.hauls.portion() } else { usize::MAX };
+        self.portions.portion(self.live.maxmemory_clients()).min(turn)
     }
 
     /// The same for a batch of another node, whose clients are not slowed down for those of this one.

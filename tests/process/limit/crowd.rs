@@ -150,39 +150,43 @@ fn those_that_all_write_to_a_full_node_leave_their_requests_in_their_sockets() {
     }
 }
 
+/// Full nodes with so many threads and values of so many bytes, the first of which is read from as `readers` say: the most that it
+/// has resident in per cent of its limit, and of the keys those that stay.
+fn peak_and_kept(nodes: usize, threads: usize, bytes: u64, readers: &str) -> (u64, i64) {
+    const LIMIT: u64 = 96 << 20;
+    let flags = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru --threads {threads}");
+    let cluster = Cluster::start_with(nodes, &Vec::from_iter(flags.split(' ')));
+    let keys = format!("--nodes {} --keys {}", cluster.nodes[0].client, LIMIT / bytes);
+    run_load(load(&format!("{keys} --in-turn --size {bytes} --connections 2 --pipeline 4")));
+    let count = || cluster.client(0).call("DBSIZE").expect("DBSIZE").integer().expect("a number");
+    let before = count();
+    run_load(load(&format!("{keys} --test get {readers}")));
+    (100 * cluster.client(0).figure("used_memory_rss_peak") / LIMIT, 100 * count() / before)
+}
+
+/// One of four such runs keeps to the `most` and the `least`: a busy host adds to it now and then.
+fn assert_within(most: u64, least: i64, run: impl Fn() -> (u64, i64)) {
+    let _alone = alone();
+    let missed: Vec<_> =
+        (0..4).map(|_| run()).take_while(|&(peak, kept)| peak > most || kept < least).collect();
+    assert!(missed.len() < 4, "per cent of the limit, and of the keys: {missed:?}");
+}
+
 #[test]
 fn those_that_all_read_deep_pipelines_share_the_buffers_of_their_replies() {
-    const LIMIT: u64 = 96 << 20;
-    let _alone = alone();
-    let peak = |_| {
-        let flags = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru --threads 2");
-        let cluster = Cluster::start_with(1, &Vec::from_iter(flags.split(' ')));
-        let keys = format!("--nodes {} --keys 12000", cluster.nodes[0].client);
-        run_load(load(&format!("{keys} --in-turn --size 8000 --connections 2")));
-        run_load(load(&format!("{keys} --test get --connections 100 --pipeline 100 --requests 200000")));
-        100 * cluster.figure("used_memory_rss_peak") / LIMIT
-    };
-    let missed: Vec<_> = (0..4).map(peak).take_while(|&peak| peak > 110).collect();
-    assert!(missed.len() < 4, "{missed:?} %");
+    assert_within(110, 85, || {
+        peak_and_kept(1, 2, 8000, "--connections 100 --pipeline 100 --requests 200000")
+    });
+}
+
+#[test]
+fn those_that_all_read_tens_of_kilobytes_share_them_too() {
+    assert_within(105, 95, || peak_and_kept(1, 1, 3500, "--connections 64 --pipeline 16 --seconds 2"));
 }
 
 #[test]
 fn those_that_all_read_deep_pipelines_of_other_nodes_keys_take_turns_and_cost_few_keys() {
-    const LIMIT: u64 = 96 << 20;
-    let _alone = alone();
-    let peak_and_kept = |_| {
-        let flags = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru --threads 1");
-        let cluster = Cluster::start_with(2, &Vec::from_iter(flags.split(' ')));
-        let keys = format!("--nodes {} --keys 24000", cluster.nodes[0].client);
-        run_load(load(&format!("{keys} --in-turn --size 4000 --connections 2 --pipeline 4")));
-        let count = || cluster.client(0).call("DBSIZE").expect("DBSIZE").integer().expect("a number");
-        let before = count();
-        run_load(load(&format!("{keys} --test get --connections 300 --pipeline 100 --seconds 2")));
-        (100 * cluster.client(0).figure("used_memory_rss_peak") / LIMIT, 100 * count() / before)
-    };
-    let missed: Vec<_> =
-        (0..4).map(peak_and_kept).take_while(|&(peak, kept)| peak > 112 || kept < 90).collect();
-    assert!(missed.len() < 4, "per cent of the limit, and of the keys: {missed:?}");
+    assert_within(112, 90, || peak_and_kept(2, 1, 4000, "--connections 300 --pipeline 100 --seconds 2"));
 }
 
 /// The value of a key; by its number of 60 bytes, for which deep pipelines stand in line, to 30 KB.
@@ -228,6 +232,26 @@ fn those_that_take_turns_each_get_their_own_replies_in_order_also_while_a_node_i
         }
     }
     assert!(cluster.client(0).figure("hauls_delayed") > 0);
+}
+
+#[test]
+fn those_that_do_not_read_keep_no_turn() {
+    let _alone = alone();
+    let flags = ["--maxmemory", "48mb", "--maxmemory-clients", "0", "--threads", "1"];
+    let cluster = Cluster::start_with(3, &flags);
+    let mut clients = owners(&cluster, 80);
+    let reads = String::from_iter((3..80).step_by(4).map(|key| format!("GET {key}\r\n")));
+    // More than sockets hold.
+    clients[..20].iter_mut().for_each(|(client, _)| client.send(reads.repeat(40).as_bytes()).expect("sent"));
+    let (reader, _) = &mut clients[20];
+    wait::so("nobody has to wait for them", || {
+        let delayed = reader.figure("hauls_delayed");
+        reader.send(reads.as_bytes()).expect("a pipeline");
+        assert!((3..80).step_by(4).all(|key| reader.reply().expect("GET").text() == value_of(key)));
+        let list = reader.call("CLIENT LIST").expect("a list").text();
+        list.lines().filter(|line| !line.contains(" omem=0 ")).count() == 20
+            && reader.figure("hauls_delayed") == delayed
+    });
 }
 
 #[test]

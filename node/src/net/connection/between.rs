@@ -1,7 +1,8 @@
 //! A command that runs between two batches.
 //!
-//! For: running and counting it; while it waits, passing messages on to its client, and noticing that this has gone.
-//! Not here: which commands those are (`take`), what they do (`dispatch::{alone, blocking}`).
+//! For: which those are, running and counting one; while it waits, passing messages on to its client, and noticing that this
+//! has gone.
+//! Not here: what they do (`dispatch::{alone, blocking}`).
 
 use std::future::poll_fn;
 use std::io;
@@ -16,11 +17,13 @@ use korum_protocol::rope::Rope;
 use super::{Connection, READ_BYTES, Refusal, Until};
 use crate::admin::stats::Counter;
 use crate::dispatch::keyless::Asker;
-use crate::dispatch::{alone, blocking, track};
+use crate::dispatch::transaction::apart;
+use crate::dispatch::{Caller, alone, blocking, track};
 use crate::executor::worker_number;
 use crate::net::clients::{Client, LEAVING, Unblock};
 use crate::net::large::MESSAGES_BYTES;
 use crate::net::measure::Measure;
+use crate::net::session::Session;
 use crate::net::socket::Socket;
 use crate::net::spool::Unsent;
 
@@ -155,6 +158,13 @@ impl Connection {
         }
         self.session.closing |= is_gone;
     }
+}
+
+/// Must the command end a batch, and run before the next?
+pub(super) fn runs_between(spec: &CommandSpec, args: &Args<'_>, caller: Caller, session: &Session) -> bool {
+    alone::runs_alone(spec, args)
+        || blocking::runs_alone(spec, args, caller)
+        || apart::runs_alone(spec, session)
 }
 
 /// May the command wait for as long as its client says?

@@ -11,18 +11,18 @@ mod dock;
 
 use std::sync::Arc;
 
-use korum_protocol::command::{Flags, key_positions, resolve};
+use korum_protocol::command::{CommandSpec, Flags, key_positions, resolve};
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::Parsed;
 use korum_protocol::resp::request::RequestParser;
+use korum_protocol::resp::{Args, Parsed};
 
 use self::dock::Dock;
 pub(super) use self::dock::Haul;
 use super::Connection;
+use super::between::runs_between;
 use super::throng::WEIGHT_MAX;
 use crate::admin::stats::Counter;
 use crate::dispatch::glance::SIGHTS_BYTES_MAX;
-use crate::dispatch::{alone, blocking};
 use crate::executor::worker_number;
 use crate::net::large::LARGE_REQUEST_BYTES;
 use crate::net::session::PortKind;
@@ -98,7 +98,9 @@ impl Connection {
         let (front, mut bytes) = (&self.input[..self.input.len().min(LARGE_REQUEST_BYTES)], 0);
         let view = self.node.view_guard();
         let is_away = |slot| !self.node.store().is_served(view.partition_of_slot(slot));
-        for keys in reads(front, is_away).take(self.commands_max) {
+        let caller = self.session.caller(self.node.config().cluster.consistency);
+        let ends_batch = |spec: &_, args: &Args<'_>| runs_between(spec, args, caller, &self.session);
+        for keys in reads(front, is_away, ends_batch).take(self.commands_max) {
             bytes += self.bytes_of(keys);
             if bytes >= TURN_BYTES {
                 return TURN_BYTES;
@@ -129,10 +131,16 @@ impl Connection {
         }
     }
 
+    /// Its replies have come, or count as its own.
+    #[inline]
+    pub(super) fn end_haul(&mut self) {
+        self.haul = None;
+    }
+
     /// To be done when a batch has been taken.
     #[inline]
     pub(super) fn expect_haul_of_batch(&mut self) {
-        self.haul = None;
+        self.end_haul();
         if self.batch.has_tasks() && self.node.live.maxmemory() > 0 {
             self.expect_haul(self.batch.reply_bytes() + self.bytes_to_come());
         }
@@ -173,13 +181,17 @@ impl Connection {
 }
 
 /// For each whole request up to one that ends a batch, how many reads of slots that are away it brings.
-fn reads(mut input: &[u8], is_away: impl Fn(u16) -> bool) -> impl Iterator<Item = usize> {
+fn reads(
+    mut input: &[u8],
+    is_away: impl Fn(u16) -> bool,
+    ends_batch: impl Fn(&CommandSpec, &Args<'_>) -> bool,
+) -> impl Iterator<Item = usize> {
     let mut parser = RequestParser::default();
     std::iter::from_fn(move || {
         let Ok(Parsed::Request { consumed }) = parser.parse(input) else { return None };
         let args = parser.args(input.split_off(..consumed)?);
         let Ok(spec) = resolve(&args) else { return Some(0) };
-        if alone::runs_alone(spec, &args) || blocking::may_wait(spec, &args) {
+        if ends_batch(spec, &args) {
             return None;
         }
         let keys = key_positions(spec, &args).ok().filter(|_| spec.flags.contains(Flags::READONLY));
@@ -195,9 +207,12 @@ mod tests {
 
     #[test]
     fn only_what_the_next_batch_reads_of_other_nodes_is_expected_to_bring_something() {
-        let reads = |input: &str| Vec::from_iter(reads(input.as_bytes(), |slot| slot != slot_of(b"own")));
+        let is_away = |slot| slot != slot_of(b"own");
+        let reads = |input: &str| {
+            Vec::from_iter(reads(input.as_bytes(), is_away, |spec, _| spec.full_name == "blpop"))
+        };
         assert_eq!(reads("GET a\nGET own\nSET b long\nPING\nNOTHING x\nGET\nGET cut"), [1, 0, 0, 0, 0, 0]);
-        assert_eq!(reads("MGET a own b c\nMGET {a}1 {a}2\nWAIT 0 0\nGET a\n"), [3, 1]);
+        assert_eq!(reads("MGET a own b c\nMGET {a}1 {a}2\n"), [3, 1]);
         assert_eq!(reads("GET a\nBLPOP a 0\nGET a\n"), [1]);
     }
 

@@ -13,7 +13,7 @@ use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::talk::KEPT_BUFFER_BYTES;
+use super::roomy::NARROW_BYTES_MAX;
 use super::{Connection, READ_BYTES};
 use crate::env::Tick;
 use crate::net::client::Spooled;
@@ -134,7 +134,7 @@ impl Connection {
             (self.jam.moved, self.jam.counted) = (now, now);
         }
         self.fit_output();
-        if self.output.capacity() > KEPT_BUFFER_BYTES {
+        if self.output.capacity() > NARROW_BYTES_MAX {
             self.jam.unsent.push(&mut std::mem::take(&mut self.output));
         } else {
             self.jam.unsent.push(&mut self.output);

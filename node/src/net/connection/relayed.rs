@@ -30,7 +30,7 @@ impl Connection {
     /// Its trip has ended, well or not.
     pub(super) fn end_trip(&mut self, ticket: &Ticket) {
         self.node.rounds.leave(ticket);
-        self.haul = None;
+        self.end_haul();
     }
 
     /// Takes the replies to all of its input from the relay.
@@ -43,7 +43,7 @@ impl Connection {
 
     /// The same without a trip, for the keys that the relay has noted last; false if they have to run the general way.
     pub(super) fn take_own_rows(&mut self, relay: &mut Relay, now: &mut Tick) -> bool {
-        self.haul = None;
+        self.end_haul();
         self.widen_output();
         let out = self.output.copied_mut();
         let written = relay.answer_at_once(&self.node, &self.input, self.session.version, out, now);

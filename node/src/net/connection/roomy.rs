@@ -13,15 +13,17 @@ use super::Connection;
 use super::kit::Kits;
 use super::talk::KEPT_BUFFER_BYTES;
 
-/// Replies that are written together are long beyond so many bytes: their buffer may outgrow what a kit keeps.
-const LONG_BYTES: usize = KEPT_BUFFER_BYTES / 2;
+/// A buffer for replies of up to so many bytes stays in its kit: those of a round take a MiB.
+pub(super) const NARROW_BYTES_MAX: usize = 16 << 10;
+/// Replies that are written together are long beyond so many bytes: their buffer may outgrow that.
+const LONG_BYTES: usize = NARROW_BYTES_MAX / 2;
 /// Copied replies after which a round writes, and a batch that waits for nothing takes no more. With a quarter of it a deep
 /// pipeline took a quarter more time; more would leave the processor's caches.
 pub(super) const GATHERED_BYTES: usize = 256 << 10;
 /// What such a batch has at most with its last row or short string.
 pub(super) const FLAT_BYTES_MAX: usize = GATHERED_BYTES + KEPT_BUFFER_BYTES;
 /// The capacities of such buffers, which grow by doubling.
-const CAPACITIES: std::ops::RangeInclusive<usize> = KEPT_BUFFER_BYTES + 1..=2 * FLAT_BYTES_MAX;
+const CAPACITIES: std::ops::RangeInclusive<usize> = NARROW_BYTES_MAX + 1..=2 * FLAT_BYTES_MAX;
 /// What those that are not lent may take, bytes: enough for a round.
 const SPARE_BYTES_MAX: usize = 2 << 20;
 /// For so many writes behind a long one the next may be long again.
@@ -201,9 +203,9 @@ mod tests {
     #[test]
     fn a_few_of_middle_size_are_kept_and_lent_empty_the_last_first() {
         let mut roomy = Roomy::default();
-        [64, 641, 65, 640, 640, 640, 640].into_iter().for_each(|kib| roomy.take_back(buffer(kib)));
+        [16, 641, 17, 640, 640, 640, 640].into_iter().for_each(|kib| roomy.take_back(buffer(kib)));
         let lent: Vec<_> = std::iter::from_fn(|| roomy.lend()).collect();
-        assert_eq!(lent.iter().map(|it| it.capacity() >> 10).collect::<Vec<_>>(), [640, 640, 640, 65]);
+        assert_eq!(lent.iter().map(|it| it.capacity() >> 10).collect::<Vec<_>>(), [640, 640, 640, 17]);
         assert!(lent.iter().all(Rope::is_empty) && roomy.bytes == 0);
     }
 

@@ -13,15 +13,15 @@ use korum_protocol::map::{PartitionId, View};
 use korum_protocol::resp::{Args, Parsed, RequestError};
 use korum_protocol::rope::HELD_BYTES_MIN;
 
-use super::between::waits_for_others;
+use super::between::{runs_between, waits_for_others};
 use super::roomy::GATHERED_BYTES;
 use super::{After, Connection, Refusal, Taken};
 use crate::admin::stats::Counter;
 use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
-use crate::dispatch::transaction::{self, apart};
+use crate::dispatch::transaction;
 use crate::dispatch::{
-    Caller, admit, alone, at_once, blocking, functions, rights, scripts, short, slices, subscriptions, track,
+    Caller, admit, at_once, functions, rights, scripts, short, slices, subscriptions, track,
 };
 use crate::env::Tick;
 use crate::executor::worker_number;
@@ -304,11 +304,7 @@ impl Connection {
             }
             // The replies before it are written first: its client may need them to end the wait.
             Ok(spec) if waits_for_others(spec, args) && !self.batch.is_empty() => Fate::Left(After::Continue),
-            Ok(spec)
-                if alone::runs_alone(spec, args)
-                    || blocking::runs_alone(spec, args, caller)
-                    || apart::runs_alone(spec, &self.session) =>
-            {
+            Ok(spec) if runs_between(spec, args, caller, &self.session) => {
                 Fate::Left(After::Alone(spec, length))
             }
             Ok(spec)

@@ -24,7 +24,7 @@ use crate::net::clients::{Client, Flag};
 use crate::net::input::Input;
 use crate::net::intake::Turn;
 
-/// A buffer that has grown beyond this is given back when it is empty.
+/// A buffer that has grown beyond this is given back when it is empty; one for replies sooner (`roomy`).
 pub(super) const KEPT_BUFFER_BYTES: usize = 64 << 10;
 
 /// What ended the wait for the client.
@@ -66,7 +66,7 @@ impl Connection {
             return Ok(());
         }
         // The client may never read: from here on its replies count as its own.
-        self.haul = None;
+        self.end_haul();
         if self.queued_bytes() > 0 {
             self.step_aside();
         }
