@@ -58,9 +58,7 @@ pub async fn run(node: Arc<Node>) {
         let hurries = node.limit.ration.is_on() || node.is_nearly_swollen() && in_vain == 0;
         let rest = if hurries { took / HURRY } else { took };
         if !is_early && again.is_due(began, seen, WASTE_STEP, rest) {
-            node.limit.note_gathering(true);
             in_vain = if round(&node, &mut lasting_gaps).await { 0 } else { seen };
-            node.limit.note_gathering(false);
             took = PAUSE.max(node.clock().now().since(began));
         }
     }
@@ -76,6 +74,7 @@ fn has_moves(node: &Node) -> bool {
 /// Goes through everything to leave slabs and to count; false if that was in vain. Pages of mimalloc take a second walk, for
 /// which they need clearly more gaps than those that were `lasting` behind one in vain, bytes.
 async fn round(node: &Node, lasting: &mut u64) -> bool {
+    node.limit.note_gathering();
     let (mut mover, waste) = (Mover::out_of(allocator::begin_leaving()), node.limit.overhead.waste());
     walk(node, &mut mover).await;
     let leaving = &mover.leaving;
@@ -94,7 +93,9 @@ async fn round(node: &Node, lasting: &mut u64) -> bool {
     // What was left belongs to the threads that had asked for it.
     node.executor().on_each(allocator::tidy);
     allocator::give_gaps_back();
-    slabs_left + pages_left + mover.closed * GAP_BYTES_MIN / SLAB_BYTES >= worth
+    let left = (slabs_left + pages_left) * SLAB_BYTES;
+    node.note_gathered(left);
+    left + mover.closed * GAP_BYTES_MIN >= worth * SLAB_BYTES + allocator::long_bytes() as usize / LEFT_PART
 }
 
 async fn walk(node: &Node, mover: &mut Mover) {

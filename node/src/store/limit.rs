@@ -202,13 +202,19 @@ impl Limit {
         self.brim.is_awaited()
     }
 
-    /// A round of `gather` begins, or has ended.
-    pub fn note_gathering(&self, is_gathering: bool) {
-        self.is_gathering.store(is_gathering, Relaxed);
+    /// A round of `gather` begins.
+    pub fn note_gathering(&self) {
+        self.is_gathering.store(true, Relaxed);
     }
 }
 
 impl Node {
+    /// A round of `gather` has ended, and has left slabs and pages of so many bytes.
+    pub fn note_gathered(&self, bytes: usize) {
+        self.limit.is_gathering.store(false, Relaxed);
+        self.limit.swell.note_closed(bytes as u64, self.live.maxmemory(), self.clock().now());
+    }
+
     /// Memory that is used, bytes: what `maxmemory` bounds.
     #[must_use]
     pub fn used_memory(&self) -> u64 {

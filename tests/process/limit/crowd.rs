@@ -150,17 +150,17 @@ fn those_that_all_write_to_a_full_node_leave_their_requests_in_their_sockets() {
     }
 }
 
-/// Full nodes with so many threads and values of so many bytes, the first of which is read from as `readers` say: the most that it
+/// Full nodes with so many threads and values of so many bytes, the first of which is asked as `clients` say: the most that it
 /// has resident in per cent of its limit, and of the keys those that stay.
-fn peak_and_kept(nodes: usize, threads: usize, bytes: u64, readers: &str) -> (u64, i64) {
+fn peak_and_kept(nodes: usize, threads: usize, bytes: u64, clients: &str) -> (u64, i64) {
     const LIMIT: u64 = 96 << 20;
     let flags = format!("--maxmemory {LIMIT} --maxmemory-policy allkeys-lru --threads {threads}");
     let cluster = Cluster::start_with(nodes, &Vec::from_iter(flags.split(' ')));
-    let keys = format!("--nodes {} --keys {}", cluster.nodes[0].client, LIMIT / bytes);
-    run_load(load(&format!("{keys} --in-turn --size {bytes} --connections 2 --pipeline 4")));
+    let keys = format!("--nodes {} --keys {} --size {bytes}", cluster.nodes[0].client, LIMIT / bytes);
+    run_load(load(&format!("{keys} --in-turn --connections 2 --pipeline 4")));
     let count = || cluster.client(0).call("DBSIZE").expect("DBSIZE").integer().expect("a number");
     let before = count();
-    run_load(load(&format!("{keys} --test get {readers}")));
+    run_load(load(&format!("{keys} {clients}")));
     (100 * cluster.client(0).figure("used_memory_rss_peak") / LIMIT, 100 * count() / before)
 }
 
@@ -175,18 +175,29 @@ fn assert_within(most: u64, least: i64, run: impl Fn() -> (u64, i64)) {
 #[test]
 fn those_that_all_read_deep_pipelines_share_the_buffers_of_their_replies() {
     assert_within(110, 85, || {
-        peak_and_kept(1, 2, 8000, "--connections 100 --pipeline 100 --requests 200000")
+        peak_and_kept(1, 2, 8000, "--test get --connections 100 --pipeline 100 --requests 200000")
     });
 }
 
 #[test]
 fn those_that_all_read_tens_of_kilobytes_share_them_too() {
-    assert_within(105, 95, || peak_and_kept(1, 1, 3500, "--connections 64 --pipeline 16 --seconds 2"));
+    assert_within(105, 95, || {
+        peak_and_kept(1, 1, 3500, "--test get --connections 64 --pipeline 16 --seconds 2")
+    });
 }
 
 #[test]
 fn those_that_all_read_deep_pipelines_of_other_nodes_keys_take_turns_and_cost_few_keys() {
-    assert_within(112, 90, || peak_and_kept(2, 1, 4000, "--connections 300 --pipeline 100 --seconds 2"));
+    assert_within(112, 90, || {
+        peak_and_kept(2, 1, 4000, "--test get --connections 300 --pipeline 100 --seconds 2")
+    });
+}
+
+#[test]
+fn those_that_all_write_and_read_some_pages_in_pipelines_do_not_wait_for_their_own_buffers() {
+    assert_within(113, 85, || {
+        peak_and_kept(2, 2, 12_000, "--test mixed --connections 200 --pipeline 8 --seconds 2")
+    });
 }
 
 /// The value of a key; by its number of 60 bytes, for which deep pipelines stand in line, to 30 KB.

@@ -123,13 +123,15 @@ impl Overhead {
         resident.saturating_sub(self.base() + data) * 1024 / data.max(DATA_MIN)
     }
 
-    /// So many bytes are resident beside buffers, with so much data and so many clients.
-    pub(super) fn note_waste(&self, resident: u64, data: u64, clients: usize) {
+    /// So many bytes are resident beside buffers, with so much data and so many clients. True if much is wasted.
+    pub(super) fn note_waste(&self, resident: u64, data: u64, clients: usize) -> bool {
         self.waste.store(self.lost(resident, data), Relaxed);
         let gaps = self.lost(resident.saturating_sub(clients as u64 * CONNECTION_BYTES), data);
-        if gaps > if data < DATA_MIN { WASTE_MIN_OF_LITTLE } else { WASTE_MIN } {
+        let is_much = gaps > if data < DATA_MIN { WASTE_MIN_OF_LITTLE } else { WASTE_MIN };
+        if is_much {
             self.wasteful.notify_one();
         }
+        is_much
     }
 
     /// Resident memory was looked at, with so much data; `looks`: the losses of the last looks.

@@ -3,11 +3,13 @@
 //! For: long values that come behind many short ones. What short ones leave when they go is scattered, and takes some
 //! hundredths of a second to be given back (`gather`); long ones could be written far above the limit meanwhile.
 //! Evicting a megabyte of short entries may open five of slabs before the next look, so these count as they are opened.
+//! Where there are no such gaps it is buffers, and those of middling values go when these are written: they wait later then.
 //! Not here: what is used, and room for that (`limit`, `here`).
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use super::overhead::of_buffers;
 use crate::env::Tick;
 use crate::store::allocator::known_bytes;
 
@@ -19,6 +21,14 @@ pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 /// connections take unseen is more than its part, and write after write would wait for that.
 const OVER_EXCUSED: u64 = 10 << 20;
 const EXCUSE: Duration = Duration::from_secs(10);
+/// A value of up to so many bytes is middling: as a rule it is resident before anybody could hold it back.
+const MIDDLING_BYTES_MAX: u64 = 64 << 10;
+/// For an [`EXCUSE`] after no gaps were found, those are written until so many tenths of the room for buffers are taken.
+const MIDDLING_TENTHS: u64 = 8;
+/// Gaps are worth waiting for if closing them gives back this part of the limit.
+const GAPS_PART: u64 = 96;
+/// While long values lack room, buffers may take this part of the limit before keys go for them: half of [`OVER_PART`].
+const BUFFERS_PART: u64 = 2 * OVER_PART;
 
 /// What is resident now, as far as that is known.
 #[derive(Default)]
@@ -34,6 +44,10 @@ pub(super) struct Swell {
     longest: AtomicU64,
     /// When a wait was last in vain; 0 if that is long ago.
     in_vain: AtomicU64,
+    /// When too much was last found to be resident without gaps; 0 if that is long ago, or there have been some since.
+    gapless: AtomicU64,
+    /// The look behind which a write last had too little spare; 0 if that is long ago.
+    lacked: AtomicU64,
 }
 
 impl Swell {
@@ -45,10 +59,32 @@ impl Swell {
             // It was let in by now, though there may never be room for it.
             self.longest.store(0, Relaxed);
         }
-        if now.since(Tick(self.in_vain.load(Relaxed))) >= EXCUSE {
-            self.in_vain.store(0, Relaxed);
+        for excuse in [&self.in_vain, &self.gapless, &self.lacked] {
+            if now.since(Tick(excuse.load(Relaxed))) >= EXCUSE {
+                excuse.store(0, Relaxed);
+            }
         }
         self.end_if_over(limit);
+    }
+
+    /// Closing the gaps among short allocations has given back so many bytes; 0 also if nobody will try.
+    pub(super) fn note_closed(&self, bytes: u64, limit: u64, now: Tick) {
+        if bytes >= limit / GAPS_PART {
+            self.gapless.store(0, Relaxed);
+        } else if self.spare(limit) <= MIDDLING_BYTES_MAX {
+            self.gapless.store(now.0, Relaxed);
+        }
+    }
+
+    /// Are middling values written even if nothing is [spare](Self::spare)?
+    pub(super) fn takes_middling(&self, limit: u64) -> bool {
+        self.gapless.load(Relaxed) != 0
+            && self.resident().saturating_sub(limit) < of_buffers(limit, MIDDLING_TENTHS)
+    }
+
+    /// The most bytes of buffers for replies that push no data out: beside more, long values would wait again and again.
+    pub(super) fn buffers_max(&self, limit: u64) -> u64 {
+        if self.lacked.load(Relaxed) == 0 { u64::MAX } else { limit / BUFFERS_PART }
     }
 
     /// So much more may be resident, bytes.
@@ -82,7 +118,7 @@ impl Swell {
     }
 
     fn fits(&self, bytes: u64, limit: u64) -> bool {
-        bytes < self.spare(limit)
+        bytes < self.spare(limit) || bytes <= MIDDLING_BYTES_MAX && self.takes_middling(limit)
     }
 
     /// Patience begins anew only when all that wait have room: else shorter writes would keep a longer one waiting.
@@ -101,8 +137,11 @@ impl Swell {
         limit: u64,
         now: impl FnOnce() -> Tick,
     ) -> bool {
-        let bytes = bytes as u64;
-        if self.fits(bytes.saturating_sub(resident as u64), limit) {
+        let (bytes, more) = (bytes as u64, bytes.saturating_sub(resident) as u64);
+        if more >= self.spare(limit) {
+            self.lacked.store(self.looked.load(Relaxed), Relaxed);
+        }
+        if self.fits(more, limit) {
             self.end_if_over(limit);
             return false;
         }
@@ -152,6 +191,36 @@ mod tests {
         assert!(!holds_up(0, 2 * PATIENCE) && !holds_up(3, 3 * PATIENCE));
         assert!(holds_up(12, 4 * PATIENCE), "much is");
         assert!(!holds_up(0, 5 * PATIENCE) && holds_up(3, PATIENCE + EXCUSE));
+    }
+
+    #[test]
+    fn middling_values_wait_for_gaps_and_not_for_a_few_buffers() {
+        let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
+        let wait = |percent: u64, after| {
+            swell.note(limit / 100 * percent, limit, start + after);
+            [10_000, 1 << 20].map(|bytes| !swell.fits(bytes, limit))
+        };
+        wait(100, Duration::ZERO);
+        swell.note_closed(0, limit, start);
+        assert_eq!(wait(106, Duration::ZERO), [true, true], "nothing is known of what has come since");
+        swell.note_closed(1 << 20, limit, start);
+        assert_eq!([106, 109].map(|percent| wait(percent, PATIENCE)), [[false, true], [true, true]]);
+        assert_eq!(wait(106, EXCUSE), [true, true]);
+        swell.note_closed(0, limit, start + EXCUSE);
+        assert_eq!(wait(106, EXCUSE), [false, true]);
+        swell.note_closed(limit / 50, limit, start + EXCUSE);
+        assert_eq!(wait(106, EXCUSE), [true, true]);
+    }
+
+    #[test]
+    fn buffers_get_less_room_for_a_while_when_a_value_has_lacked_it() {
+        let (swell, limit, start) = (Swell::default(), 48 << 30, Tick(1));
+        swell.note(2 * limit, limit, start);
+        assert_eq!(swell.buffers_max(limit), u64::MAX, "nothing is written");
+        swell.holds_up(1 << 20, 0, limit, || start);
+        assert_eq!(swell.buffers_max(limit), 1 << 30);
+        swell.note(2 * limit, limit, start + EXCUSE);
+        assert_eq!(swell.buffers_max(limit), u64::MAX);
     }
 
     #[test]

@@ -76,6 +76,8 @@ impl Node {
     pub fn credit(&self) -> Option<u64> {
         let limit = Some(self.live.maxmemory()).filter(|&limit| limit > 0)?;
         let primaries = self.view_guard().map.nodes.len().saturating_sub(1).max(1);
-        Some(self.limit.swell.spare(limit) / primaries as u64)
+        // With none at all, long values pause; among them those that this node has forwarded, and holds meanwhile.
+        let least = self.limit.swell.takes_middling(limit).into();
+        Some((self.limit.swell.spare(limit) / primaries as u64).max(least))
     }
 }

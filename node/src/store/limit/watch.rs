@@ -156,7 +156,7 @@ impl Watch {
     }
 
     fn count(&mut self, node: &Node, resident: u64, now: Tick, is_swollen: bool) {
-        let data = node.store().counted_bytes();
+        let (data, limit) = (node.store().counted_bytes(), node.live.maxmemory());
         let lasting = resident.saturating_sub(allocator::lingering_bytes());
         // What clients and links hold is none of data's, and pushes none out.
         let unexplained = lasting.saturating_sub(node.limit.overhead.used(data, 0));
@@ -164,14 +164,16 @@ impl Watch {
         let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
         node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
-        let passing = node.limit.in_transit.load(Relaxed) + node.kits.roomy_bytes() + node.hauls.bytes();
+        let replies = (node.kits.roomy_bytes() + node.hauls.bytes()).min(node.limit.swell.buffers_max(limit));
+        let passing = node.limit.in_transit.load(Relaxed) + replies;
         let buffers = (self.held + passing).min(unexplained);
         // Moving short allocations does nothing about what is kept for long ones.
         let short = (resident - buffers).saturating_sub(allocator::kept_bytes());
-        node.limit.overhead.note_waste(short, data, node.clients.len());
+        if !node.limit.overhead.note_waste(short, data, node.clients.len()) {
+            node.limit.swell.note_closed(0, limit, now);
+        }
         let may_learn = self.shedding.is_none() && buffers <= data.max(DATA_MIN) / HELD_PART;
         let unwanted = if may_learn { self.learn(node, lasting - buffers, data) } else { 0 };
-        let limit = node.live.maxmemory();
         self.pages.follow(data, allocator::long_bytes(), resident, limit);
         let ceiling =
             self.long_ceiling(resident + node.limit.overhead.reserved(data, limit), unwanted, limit);
