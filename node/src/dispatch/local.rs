@@ -426,8 +426,9 @@ impl Batch {
         // A large write that is forwarded would be sent again for each attempt, and seldom come at the right moment.
         let goes_anyway =
             self.is_overdue || is_large && caller.port == Port::Forwarded || self.is_promised(which);
-        let is_welcome =
-            |link: &Link| !link.is_paused(node.clock().now()) && (!is_large || link.ask_for_credit());
+        let is_welcome = |link: &Link| {
+            !link.is_paused_for(bytes, node.clock().now()) && (!is_large || link.ask_for_credit())
+        };
         let has_room =
             |link: &Link| !(is_large && link.is_full(Lane::Large)) && (goes_anyway || is_welcome(link));
         // Who finds the partition occupied is asked again in its turn.

@@ -23,9 +23,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::env::Tick;
 use crate::store::allocator::SHORT_BYTES_MAX;
+use crate::store::limit::MIDDLING_BYTES_MAX;
 
 /// A request of more is long, bytes.
-pub(super) const LONG_REQUEST_BYTES: usize = 64 << 10;
+pub(super) const LONG_REQUEST_BYTES: usize = MIDDLING_BYTES_MAX as usize;
 /// Requests that stand in line only while many such wait: each takes a whole buffer, and is too long for the gaps that
 /// short entries leave.
 const MIDDLING_BYTES: RangeInclusive<usize> = SHORT_BYTES_MAX..=LONG_REQUEST_BYTES;

@@ -108,6 +108,8 @@ const CREDIT_SINCE: u8 = 12;
 const BRIM_SINCE: u8 = 14;
 /// The first in which it says that it is full.
 const FULL_SINCE: u8 = 15;
+/// The credit of a replica that has no room but for values of up to [`MIDDLING_BYTES_MAX`](crate::store::limit::MIDDLING_BYTES_MAX).
+pub const MIDDLING_ONLY: u64 = 1;
 /// Stands for a credit without a bound.
 const UNBOUNDED: u64 = u64::MAX;
 

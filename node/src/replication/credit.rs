@@ -7,7 +7,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::answer::MIDDLING_ONLY;
 use crate::env::Tick;
+use crate::store::limit::MIDDLING_BYTES_MAX;
 
 /// What may be under way however little is granted, bytes: several of the shortest large writes.
 const BYTES_MIN: u64 = 1 << 20;
@@ -44,27 +46,46 @@ pub struct Credit {
 #[derive(Default)]
 pub struct Pause {
     /// Since when it grants nothing.
+    middling: Spell,
+    /// Since when it grants nothing for what is longer.
+    longer: Spell,
+}
+
+#[derive(Default)]
+struct Spell {
     since: Option<Tick>,
-    /// That was not long ago, at its last word.
+    /// That was not long ago, at the replica's last word.
     was_on: bool,
 }
 
-impl Pause {
-    /// Do they wait? Not for longer if the replica falls silent.
-    pub fn is_on(&self, now: Tick) -> bool {
+impl Spell {
+    fn is_on(&self, now: Tick) -> bool {
         self.since.is_some_and(|since| now.since(since) < PAUSE_MAX)
     }
 
-    /// Did they wait at its last word?
+    /// True if it has just ended.
+    fn note(&mut self, lasts: bool, now: Tick) -> bool {
+        self.since = lasts.then(|| self.since.unwrap_or(now));
+        let is_on = self.is_on(now);
+        std::mem::replace(&mut self.was_on, is_on) && !is_on
+    }
+}
+
+impl Pause {
+    /// Does a long write of so many bytes wait? Not for longer if the replica falls silent.
+    pub fn holds_up(&self, bytes: usize, now: Tick) -> bool {
+        self.middling.is_on(now) || bytes as u64 > MIDDLING_BYTES_MAX && self.longer.is_on(now)
+    }
+
+    /// Did any wait at its last word?
     pub fn was_on(&self) -> bool {
-        self.was_on
+        self.middling.was_on || self.longer.was_on
     }
 
     /// The replica grants so many bytes. True if writes that wait may go on.
     pub fn note(&mut self, granted: Option<u64>, now: Tick) -> bool {
-        self.since = (granted == Some(0)).then(|| self.since.unwrap_or(now));
-        let is_on = self.is_on(now);
-        std::mem::replace(&mut self.was_on, is_on) && !is_on
+        let granted = granted.unwrap_or(u64::MAX);
+        self.middling.note(granted == 0, now) | self.longer.note(granted <= MIDDLING_ONLY, now)
     }
 }
 
@@ -141,13 +162,27 @@ mod tests {
     #[test]
     fn a_pause_lasts_while_nothing_is_granted_but_not_for_long() {
         let mut pause = Pause::default();
-        let mut note = |granted, after| (pause.note(granted, Tick(1) + after), pause.is_on(Tick(1) + after));
+        let mut note =
+            |granted, after| (pause.note(granted, Tick(1) + after), pause.holds_up(10_000, Tick(1) + after));
         assert_eq!(note(None, Duration::ZERO), (false, false));
         assert_eq!(note(Some(0), Duration::ZERO), (false, true));
-        assert_eq!(note(Some(1), PAUSE_MAX / 2), (true, false));
+        assert_eq!(note(Some(100), PAUSE_MAX / 2), (true, false));
         assert_eq!(note(Some(0), PAUSE_MAX), (false, true));
         assert_eq!(note(Some(0), 2 * PAUSE_MAX), (true, false));
         assert_eq!(note(Some(0), 3 * PAUSE_MAX), (false, false));
+    }
+
+    #[test]
+    fn room_for_middling_values_is_none_for_longer_ones() {
+        let mut pause = Pause::default();
+        let mut note = |granted, after| {
+            let now = Tick(1) + after;
+            (pause.note(Some(granted), now), [10_000, 200_000].map(|bytes| pause.holds_up(bytes, now)))
+        };
+        assert_eq!(note(0, Duration::ZERO), (false, [true, true]));
+        assert_eq!(note(MIDDLING_ONLY, PAUSE_MAX / 2), (true, [false, true]));
+        assert_eq!(note(MIDDLING_ONLY, PAUSE_MAX), (true, [false, false]));
+        assert_eq!(note(0, 2 * PAUSE_MAX), (false, [true, true]));
     }
 
     #[test]

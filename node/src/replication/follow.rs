@@ -21,7 +21,7 @@ use korum_protocol::peer::piece::PIECE_BYTES;
 use smallvec::SmallVec;
 use tokio::time::MissedTickBehavior;
 
-use super::answer::{Acknowledged, Answer, Compared, SHORTAGE_SINCE};
+use super::answer::{Acknowledged, Answer, Compared, MIDDLING_ONLY, SHORTAGE_SINCE};
 use super::aside::Aside;
 use super::effect::Effect;
 use super::message::{self, Body, HEADER_BYTES, Message};
@@ -184,7 +184,8 @@ async fn answer(
     let (shortage, credit) = (node.shortage(sender), node.credit());
     let answer = Answer { acknowledged, shortage, credit, is_at_brim, compared };
     writer.send(ANSWER, &answer.encode(writer.version())).await?;
-    Ok((shortage.is_some() || credit == Some(0) || is_at_brim) && writer.version() >= SHORTAGE_SINCE)
+    let pauses = credit.is_some_and(|bytes| bytes <= MIDDLING_ONLY);
+    Ok((shortage.is_some() || pauses || is_at_brim) && writer.version() >= SHORTAGE_SINCE)
 }
 
 /// Waits for a frame to be applied, and tells the peer meanwhile that this node is at work.

@@ -299,13 +299,14 @@ impl Link {
         self.asker.is_needed(is_covered)
     }
 
-    /// Has the peer had too much resident since a moment ago? [`Self::grant`] tells when that is over.
+    /// Has the peer had too much resident for a long write of so many bytes, since a moment ago? [`Self::grant`] tells when
+    /// that is over.
     #[must_use]
-    pub fn is_paused(&self, now: Tick) -> bool {
-        lock(&self.outbox).pause.is_on(now)
+    pub fn is_paused_for(&self, bytes: usize, now: Tick) -> bool {
+        lock(&self.outbox).pause.holds_up(bytes, now)
     }
 
-    /// The same at its last word, for those who have no clock.
+    /// The same for any at its last word, for those who have no clock.
     #[must_use]
     pub(super) fn was_paused(&self) -> bool {
         lock(&self.outbox).pause.was_on()

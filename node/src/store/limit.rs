@@ -69,6 +69,7 @@ use self::shares::Shares;
 use self::stretch::Stretches;
 pub use self::stretch::{Attempt, Stretch};
 use self::surplus::Surplus;
+pub use self::swell::MIDDLING_BYTES_MAX;
 use self::swell::Swell;
 use self::watch::Watch;
 use super::allocator::SHORT_BYTES_MAX;

@@ -204,15 +204,19 @@ fn reads(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::acl::gate::testing::gate;
+    use crate::config::Consistency;
+    use crate::net::session::Session;
 
     #[test]
     fn only_what_the_next_batch_reads_of_other_nodes_is_expected_to_bring_something() {
+        let session = Session::new(1, PortKind::Client, &gate("", &[]));
+        let caller = session.caller(Consistency::Strong);
+        let ends_batch = |spec: &_, args: &Args<'_>| runs_between(spec, args, caller, &session);
         let is_away = |slot| slot != slot_of(b"own");
-        let reads = |input: &str| {
-            Vec::from_iter(reads(input.as_bytes(), is_away, |spec, _| spec.full_name == "blpop"))
-        };
+        let reads = |input: &str| Vec::from_iter(reads(input.as_bytes(), is_away, ends_batch));
         assert_eq!(reads("GET a\nGET own\nSET b long\nPING\nNOTHING x\nGET\nGET cut"), [1, 0, 0, 0, 0, 0]);
-        assert_eq!(reads("MGET a own b c\nMGET {a}1 {a}2\n"), [3, 1]);
+        assert_eq!(reads("MGET a own b c\nMGET {a}1 {a}2\nWAIT 0 0\nGET a\n"), [3, 1]);
         assert_eq!(reads("GET a\nBLPOP a 0\nGET a\n"), [1]);
     }
 

@@ -127,7 +127,7 @@ impl Peers {
 pub fn room_for_copy(link: &Link, now: Tick) -> Room {
     if !link.is_short(Degree::Pressing) {
         // Chunks would take the room that is made for it.
-        if link.is_paused(now) { Room::Later } else { Room::Enough }
+        if link.is_paused_for(usize::MAX, now) { Room::Later } else { Room::Enough }
     } else if link.pressing_for(now) <= PATIENCE {
         Room::Later
     } else if link.is_short(Degree::Full) {

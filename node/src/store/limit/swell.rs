@@ -22,7 +22,7 @@ pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 const OVER_EXCUSED: u64 = 10 << 20;
 const EXCUSE: Duration = Duration::from_secs(10);
 /// A value of up to so many bytes is middling: as a rule it is resident before anybody could hold it back.
-const MIDDLING_BYTES_MAX: u64 = 64 << 10;
+pub const MIDDLING_BYTES_MAX: u64 = 64 << 10;
 /// For an [`EXCUSE`] after no gaps were found, those are written until so many tenths of the room for buffers are taken.
 const MIDDLING_TENTHS: u64 = 8;
 /// Gaps are worth waiting for if closing them gives back this part of the limit.
@@ -51,16 +51,16 @@ pub(super) struct Swell {
 }
 
 impl Swell {
-    /// So many bytes are resident, or reserved for buffers.
+    /// So many bytes are resident, or reserved for buffers; a `limit` of 0 is none.
     pub(super) fn note(&self, resident: u64, limit: u64, now: Tick) {
         self.rest.store(resident.cast_signed().saturating_sub_unsigned(known_bytes()), Relaxed);
         self.looked.store(now.0, Relaxed);
         if now.since(Tick(self.since.load(Relaxed))) >= 2 * PATIENCE {
-            // It was let in by now, though there may never be room for it.
-            self.longest.store(0, Relaxed);
+            // It was let in by now, though there may never be room for it. What middling values get is no such room.
+            self.longest.fetch_min(MIDDLING_BYTES_MAX + 1, Relaxed);
         }
         for excuse in [&self.in_vain, &self.gapless, &self.lacked] {
-            if now.since(Tick(excuse.load(Relaxed))) >= EXCUSE {
+            if limit == 0 || now.since(Tick(excuse.load(Relaxed))) >= EXCUSE {
                 excuse.store(0, Relaxed);
             }
         }
@@ -123,7 +123,7 @@ impl Swell {
 
     /// Patience begins anew only when all that wait have room: else shorter writes would keep a longer one waiting.
     fn end_if_over(&self, limit: u64) {
-        if self.since.load(Relaxed) != 0 && self.fits(self.longest.load(Relaxed), limit) {
+        if self.is_felt() && (limit == 0 || self.fits(self.longest.load(Relaxed), limit)) {
             self.since.store(0, Relaxed);
             self.longest.store(0, Relaxed);
         }
@@ -210,6 +210,27 @@ mod tests {
         assert_eq!(wait(106, EXCUSE), [false, true]);
         swell.note_closed(limit / 50, limit, start + EXCUSE);
         assert_eq!(wait(106, EXCUSE), [true, true]);
+    }
+
+    #[test]
+    fn a_longer_value_waits_once_for_buffers_that_stay() {
+        let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
+        let waits = Vec::from_iter((0..6).map(|step| {
+            let now = start + step * PATIENCE;
+            swell.note(limit / 100 * 106, limit, now);
+            swell.note_closed(0, limit, now);
+            swell.holds_up(1 << 20, 0, limit, || now)
+        }));
+        assert_eq!(waits, [true, false, false, false, false, false]);
+    }
+
+    #[test]
+    fn all_is_forgotten_when_the_limit_is_lifted() {
+        let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
+        swell.note(2 * limit, limit, start);
+        assert!(swell.holds_up(1 << 20, 0, limit, || start));
+        swell.note(2 * limit, 0, start);
+        assert!(!swell.is_felt() && swell.buffers_max(0) == u64::MAX);
     }
 
     #[test]

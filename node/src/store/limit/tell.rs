@@ -8,7 +8,7 @@ use korum_protocol::id::NodeId;
 use super::Excess;
 use super::overhead::of_buffers;
 use crate::node::Node;
-use crate::replication::answer::{Degree, Shortage};
+use crate::replication::answer::{Degree, MIDDLING_ONLY, Shortage};
 
 /// A node is full when data has taken so many tenths of the room of buffers. Writes take five at most, so one that they have
 /// filled gets back all that it had before a new start, and so does one that takes its place.
@@ -76,8 +76,8 @@ impl Node {
     pub fn credit(&self) -> Option<u64> {
         let limit = Some(self.live.maxmemory()).filter(|&limit| limit > 0)?;
         let primaries = self.view_guard().map.nodes.len().saturating_sub(1).max(1);
-        // With none at all, long values pause; among them those that this node has forwarded, and holds meanwhile.
-        let least = self.limit.swell.takes_middling(limit).into();
+        // With none at all, middling values pause too; among them those that this node has forwarded, and holds meanwhile.
+        let least = if self.limit.swell.takes_middling(limit) { MIDDLING_ONLY } else { 0 };
         Some((self.limit.swell.spare(limit) / primaries as u64).max(least))
     }
 }
