@@ -195,8 +195,9 @@ fn short_writes_wait_for_credit_until_enough_is_acknowledged() {
 fn a_pause_ends_with_the_next_grant_or_without_another_word() {
     let link = link();
     link.grant(Some(0), None, Tick(1));
-    assert!(link.is_paused(Tick(1)) && !link.is_paused(Tick(1_000_000_000)));
-    assert!(link.grant(Some(1), None, Tick(2)) && !link.is_paused(Tick(2)));
+    let is_paused = |now| link.is_paused_for(1 << 20, now);
+    assert!(is_paused(Tick(1)) && !is_paused(Tick(1_000_000_000)));
+    assert!(link.grant(Some(100), None, Tick(2)) && !is_paused(Tick(2)));
 }
 
 #[test]

@@ -104,6 +104,9 @@ class Bench:
     """Everything that one run started; all of it is ended at the end of the `with`, however that comes."""
 
     def __init__(self, options):
+        # With these its nodes might join a real cluster, and flush it.
+        for setting in ("KORUM_JOIN", "KORUM_CONFIG"):
+            os.environ.pop(setting, None)
         self.options = options
         self.directory = tempfile.mkdtemp(prefix="korum-bench-")
         self.ends = []

@@ -213,6 +213,7 @@ mod tests {
     use korum_protocol::id::Incarnation;
 
     use super::*;
+    use crate::replication::answer::MIDDLING_ONLY;
 
     #[test]
     fn copies_wait_for_a_while_at_a_node_that_is_far_above_its_limit_and_for_good_at_a_full_one() {
@@ -242,7 +243,8 @@ mod tests {
             link.grant(Some(bytes), None, now);
             room_for_copy(&link, now)
         };
-        assert_eq!([0, 1, 0].map(|bytes| grants(bytes, start)), [Room::Later, Room::Enough, Room::Later]);
+        let rooms = [0, MIDDLING_ONLY, 100, 0].map(|bytes| grants(bytes, start));
+        assert_eq!(rooms, [Room::Later, Room::Later, Room::Enough, Room::Later]);
         assert_eq!(grants(0, start + PATIENCE), Room::Enough);
     }
 

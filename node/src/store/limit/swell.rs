@@ -38,10 +38,8 @@ pub(super) struct Swell {
     rest: AtomicI64,
     /// When that was.
     looked: AtomicU64,
-    /// Since when it is too much; 0 if it is not.
-    since: AtomicU64,
-    /// The longest write that has waited since then, bytes.
-    longest: AtomicU64,
+    /// Of middling writes, and of longer ones: each kind has its own patience, since the first may have room alone.
+    waits: [Wait; 2],
     /// When a wait was last in vain; 0 if that is long ago.
     in_vain: AtomicU64,
     /// When too much was last found to be resident without gaps; 0 if that is long ago, or there have been some since.
@@ -50,14 +48,24 @@ pub(super) struct Swell {
     lacked: AtomicU64,
 }
 
+/// Writes that do not fit.
+#[derive(Default)]
+struct Wait {
+    /// Since when; 0 if there are none.
+    since: AtomicU64,
+    /// The longest since then, bytes.
+    longest: AtomicU64,
+}
+
 impl Swell {
     /// So many bytes are resident, or reserved for buffers; a `limit` of 0 is none.
     pub(super) fn note(&self, resident: u64, limit: u64, now: Tick) {
         self.rest.store(resident.cast_signed().saturating_sub_unsigned(known_bytes()), Relaxed);
         self.looked.store(now.0, Relaxed);
-        if now.since(Tick(self.since.load(Relaxed))) >= 2 * PATIENCE {
+        for wait in self.waits.iter().filter(|wait| now.since(Tick(wait.since.load(Relaxed))) >= 2 * PATIENCE)
+        {
             // It was let in by now, though there may never be room for it. What middling values get is no such room.
-            self.longest.fetch_min(MIDDLING_BYTES_MAX + 1, Relaxed);
+            wait.longest.fetch_min(MIDDLING_BYTES_MAX + 1, Relaxed);
         }
         for excuse in [&self.in_vain, &self.gapless, &self.lacked] {
             if limit == 0 || now.since(Tick(excuse.load(Relaxed))) >= EXCUSE {
@@ -102,30 +110,37 @@ impl Swell {
         self.rest.load(Relaxed).saturating_add_unsigned(known_bytes()).max(0).cast_unsigned()
     }
 
+    /// When the later of the two waits began; 0 if there is none.
+    fn since(&self) -> u64 {
+        self.waits.iter().fold(0, |since, wait| since.max(wait.since.load(Relaxed)))
+    }
+
     /// Has a write waited that does not fit yet?
     pub(super) fn is_felt(&self) -> bool {
-        self.since.load(Relaxed) != 0
+        self.since() != 0
     }
 
     /// Have writes begun to wait since the last look? Gaps are closed, and memory is given back, only behind one.
     pub(super) fn is_look_due(&self) -> bool {
-        self.since.load(Relaxed) > self.looked.load(Relaxed)
+        self.since() > self.looked.load(Relaxed)
     }
 
     /// Do such writes still wait?
     pub(super) fn is_patient(&self, now: impl FnOnce() -> Tick) -> bool {
-        self.is_felt() && now().since(Tick(self.since.load(Relaxed))) < PATIENCE
+        self.is_felt() && now().since(Tick(self.since())) < PATIENCE
     }
 
     fn fits(&self, bytes: u64, limit: u64) -> bool {
         bytes < self.spare(limit) || bytes <= MIDDLING_BYTES_MAX && self.takes_middling(limit)
     }
 
-    /// Patience begins anew only when all that wait have room: else shorter writes would keep a longer one waiting.
+    /// Patience begins anew only when all of a kind that wait have room: else shorter writes would keep a longer one waiting.
     fn end_if_over(&self, limit: u64) {
-        if self.is_felt() && (limit == 0 || self.fits(self.longest.load(Relaxed), limit)) {
-            self.since.store(0, Relaxed);
-            self.longest.store(0, Relaxed);
+        for Wait { since, longest } in &self.waits {
+            if since.load(Relaxed) != 0 && (limit == 0 || self.fits(longest.load(Relaxed), limit)) {
+                since.store(0, Relaxed);
+                longest.store(0, Relaxed);
+            }
         }
     }
 
@@ -145,13 +160,13 @@ impl Swell {
             self.end_if_over(limit);
             return false;
         }
-        self.longest.fetch_max(bytes, Relaxed);
-        let now = now();
-        let since = match self.since.load(Relaxed) {
+        let (wait, now) = (&self.waits[usize::from(bytes > MIDDLING_BYTES_MAX)], now());
+        wait.longest.fetch_max(bytes, Relaxed);
+        let since = match wait.since.load(Relaxed) {
             0 => now,
             since => Tick(since),
         };
-        self.since.store(since.0, Relaxed);
+        wait.since.store(since.0, Relaxed);
         let is_in_vain = now.since(since) >= PATIENCE;
         if is_in_vain {
             self.in_vain.store(now.0, Relaxed);
@@ -213,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_longer_value_waits_once_for_buffers_that_stay() {
+    fn a_longer_value_waits_once_for_buffers_that_stay_and_middling_ones_keep_their_patience() {
         let (swell, limit, start) = (Swell::default(), 1 << 40, Tick(1));
         let waits = Vec::from_iter((0..6).map(|step| {
             let now = start + step * PATIENCE;
@@ -222,6 +237,8 @@ mod tests {
             swell.holds_up(1 << 20, 0, limit, || now)
         }));
         assert_eq!(waits, [true, false, false, false, false, false]);
+        swell.note(limit / 100 * 109, limit, start + 6 * PATIENCE);
+        assert!(swell.holds_up(10_000, 0, limit, || start + 6 * PATIENCE));
     }
 
     #[test]
