@@ -10,6 +10,7 @@ import random
 import signal
 import socket
 import subprocess
+import sys
 import time
 
 PORTS = range(11_000, 32_000)  # below those that the kernel gives to outgoing connections
@@ -102,6 +103,13 @@ def end(pid, started, patience=5.0):
         send(pid, started, signal.SIGKILL)
         return wait_dead(pid, started, 5.0)
     return True
+
+
+def exit_on_signals():
+    """SIGTERM and a hangup end this script as an exception, so that what it started is ended. Under nohup a hangup does nothing."""
+    ignores_hangup = signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
+    for number in [signal.SIGTERM] if ignores_hangup else [signal.SIGTERM, signal.SIGHUP]:
+        signal.signal(number, lambda *_: sys.exit(143))
 
 
 def spawn(arguments, log, directory=None):
