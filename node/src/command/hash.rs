@@ -5,10 +5,11 @@
 //! Next: `random_field` picks by chance.
 
 use super::args::{integer, wrong_number};
+use super::named::Named;
 use super::scan::{self, Found, reply_head};
 use super::string::float::LongDouble;
 use super::{Call, Stop, reply_item, reply_items, reply_packed, reply_string};
-use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, integer as text};
+use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, ValueRef, integer as text};
 
 mod field_deadline;
 mod value_deadline;
@@ -50,7 +51,8 @@ fn set_all(call: &mut Call<'_>, command: &str) -> Result<i64, Stop> {
     let place = call.place(1);
     let (before, args) = (call.read_collection::<Hash>(place)?.map_or(0, HashRef::len), call.args);
     let after = call.edit(place, Kind::Hash, |hash| {
-        for index in (2..args.len()).step_by(2) {
+        let mut fields = Named::of_pairs(args, 2);
+        while let Some(index) = hash.next(&mut fields) {
             hash.change(Change::Hash(HashChange::Set {
                 field: &args[index],
                 value: Item::Plain(&args[index + 1]),
@@ -91,7 +93,9 @@ pub fn hmget(call: &mut Call<'_>) {
     call.answer(|call| {
         let (place, args, longest) = (call.place(1), call.args, call.allowance.longest());
         let (hash, reply) = call.read_beside::<Hash>(place)?;
-        let items = args.iter().skip(2).map(|field| hash.and_then(|hash| hash.get(field)));
+        let items = Named::all(args, 2)
+            .read(hash.map(ValueRef::Hash))
+            .map(|field| hash.and_then(|hash| hash.get(field)));
         reply_items(reply, longest, args.len() - 2, items)
     });
 }
@@ -192,9 +196,8 @@ pub fn hdel(call: &mut Call<'_>) {
         }
         let args = call.args;
         let deleted = call.edit(place, Kind::Hash, |hash| {
-            let fields = (2..args.len()).map(|index| &args[index]);
-            let before = hash.view::<Hash>().len();
-            for field in fields {
+            let (mut fields, before) = (Named::all(args, 2), hash.view::<Hash>().len());
+            while let Some(field) = hash.next(&mut fields).map(|index| &args[index]) {
                 if hash.view::<Hash>().get(field).is_some() {
                     hash.change(Change::Hash(HashChange::Delete { field }));
                 }

@@ -29,6 +29,7 @@ pub mod looks;
 pub mod names;
 mod later;
 mod lengthy;
+mod named;
 mod operand;
 mod removal;
 mod repeats;
@@ -89,6 +90,7 @@ pub mod test_maps;
 pub(crate) mod testing;
 
 use later::Reading;
+use named::Named;
 
 pub use allowance::Allowance;
 pub use later::Later;
@@ -378,6 +380,11 @@ impl Edit<'_, '_> {
     /// As it is now.
     fn view<C: Collection>(&self) -> C::Ref<'_> {
         self.open.view::<C>().expect("the caller has looked at its kind")
+    }
+
+    /// The index of the next argument that names an item of it.
+    fn next(&self, named: &mut Named<'_>) -> Option<usize> {
+        named.next(|| Some(self.open.value()))
     }
 
     fn change(&mut self, change: Change<'_>) {

@@ -6,8 +6,10 @@
 use std::collections::HashSet;
 
 use ahash::RandomState;
+use either::Either::{Left, Right};
 
-use crate::store::{Item, SetRef, SortedSetRef, Value, ValueRef};
+use crate::store::members::NAMES_FETCHED_FROM;
+use crate::store::{Item, SetRef, SortedSetRef, Value, ValueRef, near};
 
 /// To gather a member takes as long as so many questions for one.
 const GATHERED_TIMES: usize = 4;
@@ -59,6 +61,20 @@ impl<'s> Operand<'s> {
             Self::Plain(set) => set.contains(member).then_some(1.0),
             Self::Sorted(set) => set.score(member).map(|score| score.get()),
         }
+    }
+
+    /// The same members, each of which it is going to be asked for: its memory is on its way before.
+    pub(super) fn ahead<T>(
+        self,
+        members: impl Iterator<Item = T>,
+        name: impl Fn(&T) -> Option<&[u8]>,
+    ) -> impl Iterator<Item = T> {
+        let table = match self {
+            Self::Plain(set) if set.len() >= NAMES_FETCHED_FROM => ValueRef::Set(set),
+            Self::Sorted(set) if set.len() >= NAMES_FETCHED_FROM => ValueRef::SortedSet(set),
+            Self::None | Self::Plain(_) | Self::Sorted(_) => return Left(members),
+        };
+        Right(near::ahead(members, move |row| table.fetch(row.iter().filter_map(&name))))
     }
 
     /// All members with their scores.
@@ -115,6 +131,11 @@ impl<'s> Subtrahends<'s> {
         let mut gathered = HashSet::with_capacity_and_hasher(at_least, RandomState::default());
         gathered.extend(small.into_iter().flat_map(Operand::iter).map(|(member, _)| member));
         Self { gathered, large }
+    }
+
+    /// The one that is asked first.
+    pub(super) fn first(&self) -> Operand<'s> {
+        self.large.first().copied().unwrap_or(Operand::None)
     }
 
     /// Is it in none of them?

@@ -6,12 +6,13 @@
 
 use korum_protocol::resp::ReplyWriter;
 
+use super::named::Named;
 use super::scan::{self, Found, reply_head};
 use super::{Call, reply_item, reply_string};
 use crate::replication::effect::{Effect, Reach};
 use crate::store::OwnedItem;
 use crate::store::keyspace::Place;
-use crate::store::{Change, Classes, Collection, Item, Kind, Set, SetChange, SetRef};
+use crate::store::{Change, Classes, Collection, Item, Kind, Set, SetChange, SetRef, ValueRef};
 
 mod algebra;
 mod random;
@@ -49,8 +50,8 @@ fn change_each(
         let (place, args) = (call.place(1), call.args);
         call.read_collection::<Set>(place)?;
         let changed = call.edit(place, Kind::Set, |set| {
-            let mut changed = 0;
-            for index in 2..args.len() {
+            let (mut members, mut changed) = (Named::all(args, 2), 0);
+            while let Some(index) = set.next(&mut members) {
                 if let Some(change) = change(set.view::<Set>(), &args[index]) {
                     set.change_member(Change::Set(change));
                     changed += 1;
@@ -113,8 +114,8 @@ pub fn smismember(call: &mut Call<'_>) {
         let (place, args) = (call.place(1), call.args);
         let (set, reply) = call.read_beside::<Set>(place)?;
         reply.array(args.len() - 2);
-        for index in 2..args.len() {
-            reply.integer(i64::from(set.is_some_and(|set| set.contains(&args[index]))));
+        for member in Named::all(args, 2).read(set.map(ValueRef::Set)) {
+            reply.integer(i64::from(set.is_some_and(|set| set.contains(member))));
         }
         Ok(())
     });

@@ -8,9 +8,10 @@
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 
 use super::args::{is, wrong_number};
+use super::named::Named;
 use super::scan::{self, Found, reply_head};
 use super::{Call, SYNTAX_ERROR, reply_item};
-use crate::store::{Change, Classes, Item, Kind, Score, SortedSet, SortedSetChange, SortedSetRef};
+use crate::store::{Change, Classes, Item, Kind, Score, SortedSet, SortedSetChange, SortedSetRef, ValueRef};
 
 mod add;
 mod algebra;
@@ -41,8 +42,8 @@ pub fn zrem(call: &mut Call<'_>) {
         }
         let args = call.args;
         let removed = call.edit(place, Kind::SortedSet, |set| {
-            let mut removed = 0;
-            for member in (2..args.len()).map(|index| &args[index]) {
+            let (mut members, mut removed) = (Named::all(args, 2), 0);
+            while let Some(member) = set.next(&mut members).map(|index| &args[index]) {
                 if set.view::<SortedSet>().score(member).is_some() {
                     set.change_member(Change::SortedSet(SortedSetChange::Remove { member: member.into() }));
                     removed += 1;
@@ -84,8 +85,8 @@ pub fn zmscore(call: &mut Call<'_>) {
         let (place, args) = (call.place(1), call.args);
         let (set, reply) = call.read_beside::<SortedSet>(place)?;
         reply.array(args.len() - 2);
-        for index in 2..args.len() {
-            reply_score_or_null(reply, set.and_then(|set| set.score(&args[index])));
+        for member in Named::all(args, 2).read(set.map(ValueRef::SortedSet)) {
+            reply_score_or_null(reply, set.and_then(|set| set.score(member)));
         }
         Ok(())
     });

@@ -85,6 +85,17 @@ impl ValueRef<'_> {
         }
     }
 
+    /// Asks for the memory of the fields or members with these names, a [`super::near::Row`] of them.
+    #[inline]
+    pub fn fetch<'n>(self, names: impl Iterator<Item = &'n [u8]> + Clone) {
+        match self {
+            Self::Hash(hash) => hash.fetch(names),
+            Self::Set(set) => set.fetch(names),
+            Self::SortedSet(set) => set.fetch(names),
+            Self::List(_) | Self::Stream(_) | Self::String(_) => {}
+        }
+    }
+
     /// Would a change of an item, wherever it is, likely have to copy its block first? O(1).
     #[must_use]
     pub fn is_shared(self) -> bool {
@@ -252,10 +263,16 @@ pub struct Open<'o> {
 }
 
 impl Open<'_> {
-    /// As it is now, if it is of this kind.
+    /// As it is now.
+    #[must_use]
+    pub fn value(&self) -> ValueRef<'_> {
+        self.value.as_ref()
+    }
+
+    /// The same, if it is of this kind.
     #[must_use]
     pub fn view<C: Collection>(&self) -> Option<C::Ref<'_>> {
-        C::of(self.value.as_ref())
+        C::of(self.value())
     }
 
     /// Changes it.

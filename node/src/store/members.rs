@@ -8,6 +8,7 @@
 //! Items stand in blocks, in order. That follows from the changes alone, so it is the same on all copies: the last item
 //! takes the place of one that is removed.
 
+mod bucket;
 mod places;
 mod shelves;
 
@@ -21,12 +22,19 @@ pub use self::shelves::{Layout, Loose, Shelved, Shelves};
 use super::equal::are_equal;
 use super::gather::{Mover, Scattered};
 use super::growth::reserve_one;
+use super::near;
 use crate::executor::pause_in_freeing;
 
 /// Items of a block. With more, blocks would stand in larger pages of the allocator, which seldom become free as a whole.
 const BLOCK_ITEMS: usize = 256;
 /// Blocks that are dropped without a pause: some tenths of a millisecond.
 const DROPPED_BLOCKS: usize = 16;
+/// Fewer items may all be in a cache of the processor, and nothing is asked for by name: that means hashing it once more.
+pub const NAMES_FETCHED_FROM: usize = 16_384;
+/// Nor is it for a longer name, bytes.
+const FETCHED_NAME_BYTES_MAX: usize = 512;
+/// A removal asks for the place of the item that is the last one so many removals later.
+const REMOVALS_AHEAD: usize = 4;
 /// What `Arc` keeps beside a value: two counts.
 const ALLOCATED_BYTES: usize = 2 * size_of::<usize>();
 
@@ -56,11 +64,12 @@ pub trait Block: Default + Clone {
 
 /// Items with different names.
 ///
-/// A clone shares blocks and tables with the original, as long as neither changes them.
+/// A clone shares blocks and places with the original, as long as neither changes them.
 #[derive(Clone, Debug, Default)]
 pub struct Members<B> {
     /// All full but the last, which is not empty.
     blocks: SmallVec<[Arc<B>; 1]>,
+    len: usize,
     /// What those hold on the heap, bytes.
     block_bytes: usize,
     places: Places,
@@ -76,10 +85,16 @@ impl<B> Drop for Members<B> {
 }
 
 impl<B: Block> Members<B> {
+    /// An empty one that is about to get so many items.
+    #[must_use]
+    pub fn with_room(count: usize) -> Self {
+        Self { blocks: SmallVec::new(), len: 0, block_bytes: 0, places: Places::with_room(count) }
+    }
+
     /// Number of items.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.blocks.last().map_or(0, |last| (self.blocks.len() - 1) * BLOCK_ITEMS + last.count())
+        self.len
     }
 
     /// No items.
@@ -99,8 +114,7 @@ impl<B: Block> Members<B> {
     /// The block of the item with this index, and its place there.
     #[inline]
     fn locate(&self, index: usize) -> Option<(&B, usize)> {
-        let (block, at) = (self.blocks.get(index / BLOCK_ITEMS)?, index % BLOCK_ITEMS);
-        (at < block.count()).then_some((block, at))
+        (index < self.len).then(|| (&*self.blocks[index / BLOCK_ITEMS], index % BLOCK_ITEMS))
     }
 
     #[inline]
@@ -134,7 +148,8 @@ impl<B: Block> Members<B> {
             block.add(item);
             hash_of(block.name(at))
         });
-        self.places.push(hash, index + 1);
+        self.len += 1;
+        self.places.push(hash, self.len);
         index
     }
 
@@ -148,20 +163,32 @@ impl<B: Block> Members<B> {
         let hash = hash_of(self.name(index)?);
         let last = self.len() - 1;
         let moved = self.on(last, |block, _| block.take_last())?;
+        self.len = last;
         if last.is_multiple_of(BLOCK_ITEMS) {
             self.block_bytes -= self.blocks.pop()?.heap_bytes();
             give_back(&mut self.blocks);
         }
-        self.places.change(hash, index, None);
-        let removed = if index == last {
-            moved
-        } else {
-            let removed = self.on(index, |block, at| block.exchange(at, moved));
-            self.places.change(hash_of(self.name(index)?), last, Some(index));
-            removed
-        };
-        self.places.shrink(hash, last);
+        self.places.remove(hash, index, last);
+        self.fetch_place(last.saturating_sub(REMOVALS_AHEAD));
+        if index == last {
+            return Some(moved);
+        }
+        let removed = self.on(index, |block, at| block.exchange(at, moved));
+        self.places.redirect(hash_of(self.name(index)?), last, index);
         Some(removed)
+    }
+
+    /// Asks for what finds the item with this index, which is read for that.
+    pub fn fetch_place(&self, index: usize) {
+        if self.len >= NAMES_FETCHED_FROM {
+            self.name(index).and_then(|name| self.fetch_place_of(name));
+        }
+    }
+
+    /// The same by a name; its hash, unless it is too long.
+    #[inline]
+    fn fetch_place_of(&self, name: &[u8]) -> Option<u32> {
+        (name.len() <= FETCHED_NAME_BYTES_MAX).then(|| hash_of(name)).inspect(|&hash| self.places.fetch(hash))
     }
 
     /// What it holds on the heap, as far as its blocks tell, bytes.
@@ -181,6 +208,27 @@ impl<L: Layout> Members<Shelves<L>> {
     #[inline]
     pub fn get(&self, index: usize) -> Option<Shelved<'_>> {
         self.locate(index).map(|(block, at)| block.get(at))
+    }
+
+    /// Asks for the strings with these indexes, a [`near::Row`] of them. Each step waits for what the one before it has asked for.
+    #[inline]
+    pub fn fetch(&self, indexes: impl Iterator<Item = usize> + Clone) {
+        if self.blocks.len() > 1 {
+            let places = indexes.filter_map(|index| self.locate(index));
+            places.clone().for_each(|(block, at)| block.fetch_shelf(at));
+            places.for_each(|(block, at)| block.fetch_string(at));
+        }
+    }
+
+    /// The same for those that most likely have these names, and for what finds them.
+    #[inline]
+    pub fn fetch_named<'n>(&self, names: impl Iterator<Item = &'n [u8]>) {
+        if self.len >= NAMES_FETCHED_FROM {
+            let hashes: near::Row<_> = names.filter_map(|name| self.fetch_place_of(name)).collect();
+            let indexes: near::Row<_> =
+                hashes.iter().filter_map(|&hash| self.places.find(hash, |_| true)).collect();
+            self.fetch(indexes.iter().copied());
+        }
     }
 
     /// Writes into the string with this index, which is there, `from` a byte on; its name has to stay.

@@ -6,8 +6,29 @@
 //!
 //! Of some hundred lines that are asked for in one go, a processor may drop many (AMD's Zen 5 does).
 
+use smallvec::SmallVec;
+
 /// What a processor's caches move at once, bytes.
 pub(super) const LINE_BYTES: usize = 64;
+/// The memory of so many items of a collection is asked for together.
+pub const ROW_ITEMS: usize = 16;
+
+/// Up to [`ROW_ITEMS`].
+pub type Row<T> = SmallVec<[T; ROW_ITEMS]>;
+
+/// Items, a row at a time; none is empty.
+#[inline]
+pub fn rows<T>(mut items: impl Iterator<Item = T>) -> impl Iterator<Item = Row<T>> {
+    std::iter::from_fn(move || {
+        Some(items.by_ref().take(ROW_ITEMS).collect::<Row<T>>()).filter(|row| !row.is_empty())
+    })
+}
+
+/// The same items; `fetch` is shown each row before the first of it is given.
+#[inline]
+pub fn ahead<T>(items: impl Iterator<Item = T>, mut fetch: impl FnMut(&[T])) -> impl Iterator<Item = T> {
+    rows(items).inspect(move |row| fetch(row)).flatten()
+}
 
 /// Asks for so many bytes from `first` on, wherever that leads: no byte is read, so any address will do.
 #[inline(always)]

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use korum_protocol::placement::hash::sm;
 
-use super::collection::{Change, Collection, Kind, Open};
+use super::collection::{Change, Kind, Open};
 use super::item::{Item, OwnedItem};
 use super::score::Score;
 use super::set::{Set, SetChange};
@@ -73,7 +73,7 @@ impl Pick {
         let at_index = |index| Some(Picked { member: open.view::<Set>()?.member_at(index)?, score: None });
         let at_rank = |rank| {
             let set = open.view::<SortedSet>().filter(|set| rank < set.len())?;
-            set.upwards(rank).next().map(Picked::ranked)
+            set.walk(rank..rank + 1, false).next().map(Picked::ranked)
         };
         match self {
             Self::Rank(rank) => at_rank(rank),
@@ -103,17 +103,14 @@ impl Picked {
 impl Picks {
     /// Removes them; false if there are fewer. `see` is shown each, with the picks that begin at it.
     pub fn remove(self, open: &mut Open<'_>, mut see: impl FnMut(&Picked, Self)) -> bool {
-        if let Some(ranks) = self.packed_ranks(open)
+        if let Some(ranks) = self.ranks(open)
             && let Some(set) = open.sorted_set_mut()
         {
-            let counts = (1..=self.count).rev();
-            let show = |(count, pair)| see(&Picked::ranked(pair), Self { count, ..self });
-            if self.pick == Pick::Highest {
-                counts.zip(set.view().walk(0..ranks.end, true)).for_each(show);
-            } else {
-                counts.zip(set.view().upwards(ranks.start)).for_each(show);
-            }
-            set.cut(ranks);
+            let mut rest = self;
+            set.cut(ranks, self.pick == Pick::Highest, |pair| {
+                see(&Picked::ranked(pair), rest);
+                rest.count -= 1;
+            });
             return true;
         }
         for count in (1..=self.count).rev() {
@@ -124,9 +121,9 @@ impl Picks {
         true
     }
 
-    /// Their ranks, if they are all there in a packed sorted set, in which each would have to be walked to.
-    fn packed_ranks(self, open: &Open<'_>) -> Option<Range<usize>> {
-        let len = open.view::<SortedSet>().filter(|set| !set.is_table() && self.count > 0)?.len();
+    /// Their ranks, if they are all there in a sorted set.
+    fn ranks(self, open: &Open<'_>) -> Option<Range<usize>> {
+        let len = open.view::<SortedSet>().filter(|_| self.count > 0)?.len();
         let highest = len.checked_sub(self.count)?;
         match self.pick {
             Pick::Rank(rank) if rank <= highest => Some(rank..rank + self.count),

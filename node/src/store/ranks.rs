@@ -5,21 +5,27 @@
 //! place.
 //!
 //! Items stand in blocks, blocks in chunks, both with bounded lengths; so a search looks at the last items of some
-//! chunks and blocks, a rank adds up their lengths, and a change moves a block's items. An item takes 12 bytes, and
+//! chunks and blocks, a rank adds up their lengths, and a change moves items of one block. An item takes 12 bytes, and
 //! half as much for the room that blocks leave: with its score beside it, a search reads nothing else but where scores
 //! are equal.
 
+mod block;
+
+use std::ops::Range;
 use std::sync::Arc;
 
+use either::Either::{Left, Right};
+
+use self::block::{BLOCK_ITEMS_MAX, Block};
 use super::gather::{Mover, Scattered};
-use super::growth::{clone_with_room, joining};
+use super::growth::joining;
 use super::near;
 use super::score::Score;
 
-/// Most items of a block.
-const BLOCK_ITEMS_MAX: usize = 256;
 /// Most blocks of a chunk.
 const CHUNK_BLOCKS_MAX: usize = 128;
+/// So many items on either side of a guess are asked for: among scores that came by chance, few guesses are further off.
+const GUESSED_ITEMS: usize = 16;
 
 /// An item and its score, without room between them.
 #[derive(Clone, Copy, Debug)]
@@ -42,15 +48,8 @@ pub struct Ranks {
 struct Chunk {
     /// Items of all its blocks.
     len: usize,
+    /// None is empty.
     blocks: Vec<Block>,
-}
-
-#[derive(Debug)]
-struct Block {
-    /// As in `items`, which a search would have to fetch for each block that it asks.
-    last: Ranked,
-    /// Never empty, with room for all that it may have; the first block of all grows to that.
-    items: Vec<Ranked>,
 }
 
 /// Where an item stands, or belongs.
@@ -61,76 +60,74 @@ struct Spot {
     offset: usize,
 }
 
-impl Block {
-    /// Of these items, at least one.
-    fn of(items: &[Ranked]) -> Self {
-        let mut block = Self { last: items[0], items: Vec::with_capacity(BLOCK_ITEMS_MAX) };
-        block.edit(|all| all.extend_from_slice(items));
-        block
-    }
-
-    fn len(&self) -> usize {
-        self.items.len()
-    }
-
-    /// Inserts an item into a full one; gives the second half.
-    fn halve(&mut self, offset: usize, item: Ranked) -> Self {
-        let half = BLOCK_ITEMS_MAX / 2;
-        let mut rest = Self::of(&self.items[half..]);
-        self.edit(|items| items.truncate(half));
-        let (block, offset) = if offset > half { (&mut rest, offset - half) } else { (self, offset) };
-        block.edit(|items| items.insert(offset, item));
-        rest
-    }
-
-    fn edit<R>(&mut self, edit: impl FnOnce(&mut Vec<Ranked>) -> R) -> R {
-        let result = edit(&mut self.items);
-        self.last = self.items.last().copied().unwrap_or(self.last);
-        result
-    }
-}
-
-impl Clone for Block {
-    fn clone(&self) -> Self {
-        Self { last: self.last, items: clone_with_room(&self.items) }
-    }
+/// The block of an item, and about where it stands there. It holds until an item comes or goes.
+#[derive(Clone, Copy, Debug)]
+pub struct Guess {
+    wanted: Ranked,
+    near: Spot,
 }
 
 impl Ranks {
     /// What it holds on the heap, bytes.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
-        let room = if self.blocks == 1 { self.chunks[0].blocks[0].items.capacity() } else { BLOCK_ITEMS_MAX };
+        let room = if self.blocks == 1 { self.chunks[0].blocks[0].room() } else { BLOCK_ITEMS_MAX };
         self.blocks * (room * size_of::<Ranked>() + size_of::<Block>())
             + self.chunks.capacity() * (size_of::<Chunk>() + 3 * size_of::<usize>())
     }
 
-    /// The block of the first item for which `is_before` is not true, or the last one: where it begins, and its items.
-    fn find_block(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Option<(Spot, &[Ranked])> {
-        let mut ends_before = |block: &Block| is_before(block.last);
+    /// The chunk and the block of the first item for which `is_before` is not true, or the last ones.
+    fn find_block(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Option<(usize, usize)> {
+        let mut ends_before = |block: &Block| is_before(block.last());
         let (_, others) = self.chunks.split_last()?;
         let chunk = others.partition_point(|chunk| chunk.blocks.last().is_some_and(&mut ends_before));
         let blocks = &self.chunks[chunk].blocks;
-        let block = blocks[..blocks.len() - 1].partition_point(ends_before);
-        let items = &blocks[block].items[..];
-        // All at once: each step of a search would wait for a line of its own.
-        near::fetch(items, size_of_val(items));
-        Some((Spot { chunk, block, offset: 0 }, items))
+        Some((chunk, blocks[..blocks.len() - 1].partition_point(ends_before)))
     }
 
     /// The spot of that item; behind the last one if it is true for all. `None` if there are no items.
     fn find(&self, mut is_before: impl FnMut(Ranked) -> bool) -> Option<Spot> {
-        let (first, items) = self.find_block(&mut is_before)?;
-        Some(Spot { offset: items.partition_point(|&item| is_before(item)), ..first })
+        let (chunk, block) = self.find_block(&mut is_before)?;
+        let items = self.chunks[chunk].blocks[block].items();
+        // All at once: each step of a search would wait for a line of its own.
+        near::fetch(items, size_of_val(items));
+        Some(Spot { chunk, block, offset: items.partition_point(|&item| is_before(item)) })
     }
 
-    /// The spot of an item, if it is there; `is_before` tells those that come before it. In its block it is known by its number,
-    /// which is at hand, while what orders equal scores lies elsewhere for each.
-    fn find_item(&self, wanted: Ranked, is_before: impl FnMut(Ranked) -> bool) -> Option<Spot> {
-        let (first, items) = self.find_block(is_before)?;
-        let lower = items.partition_point(|item| { item.score }.get() < { wanted.score }.get());
-        let offset = lower + items[lower..].iter().position(|item| item.item == wanted.item)?;
-        Some(Spot { offset, ..first })
+    /// The spot behind all items, if the last one `is_before`.
+    fn behind_all(&self, is_before: impl FnOnce(Ranked) -> bool) -> Option<Spot> {
+        let blocks = &self.chunks.last()?.blocks;
+        let last = blocks.last().filter(|block| is_before(block.last()))?;
+        Some(Spot { chunk: self.chunks.len() - 1, block: blocks.len() - 1, offset: last.len() })
+    }
+
+    /// Where an item stands if the scores of its block are evenly spread; asks for the memory there, and does not wait for it.
+    /// `is_before` tells the items that come before it. `None` if there are no items.
+    #[must_use]
+    pub fn approach(&self, wanted: Ranked, is_before: impl FnMut(Ranked) -> bool) -> Option<Guess> {
+        let (chunk, block) = self.find_block(is_before)?;
+        let blocks = &self.chunks[chunk].blocks;
+        let (items, last) = (blocks[block].items(), blocks[block].last());
+        let before = block.checked_sub(1).map_or_else(|| items[0], |before| blocks[before].last());
+        let [low, score, high] = [before.score, wanted.score, last.score].map(Score::get);
+        let share = (score - low) / (high - low);
+        let offset = ((share * items.len() as f64) as usize).min(items.len() - 1);
+        // Equal scores tell nothing, nor do infinite ones.
+        let around = if share.is_nan() { items.len() } else { GUESSED_ITEMS };
+        let likely = &items[offset.saturating_sub(around)..items.len().min(offset + around)];
+        near::fetch(likely, size_of_val(likely));
+        Some(Guess { wanted, near: Spot { chunk, block, offset } })
+    }
+
+    /// The spot of an item, if it is there. In its block it is known by its number, which is at hand, while what orders equal
+    /// scores lies elsewhere for each.
+    fn settle(&self, Guess { wanted, near }: Guess) -> Option<Spot> {
+        let (before, behind) = self.chunks[near.chunk].blocks[near.block].items().split_at(near.offset);
+        let is_it = |found: &Ranked| found.item == wanted.item;
+        let mut upwards = behind.iter().take_while(|found| { found.score }.get() <= { wanted.score }.get());
+        let offset =
+            upwards.position(is_it).map(|at| near.offset + at).or_else(|| before.iter().rposition(is_it))?;
+        Some(Spot { offset, ..near })
     }
 
     /// Items before a spot.
@@ -147,7 +144,7 @@ impl Ranks {
                 left -= within.len;
                 continue;
             }
-            for (block, Block { items, .. }) in within.blocks.iter().enumerate() {
+            for (block, items) in within.blocks.iter().enumerate() {
                 if left < items.len() {
                     return Some(Spot { chunk, block, offset: left });
                 }
@@ -163,49 +160,60 @@ impl Ranks {
         self.find(is_before).map_or(0, |spot| self.rank(spot))
     }
 
-    /// The rank of an item, if it is there; `is_before` tells those that come before it, here and below.
+    /// The rank of an item, if it is there.
     #[must_use]
-    pub fn rank_of(&self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) -> Option<usize> {
-        self.find_item(item, is_before).map(|spot| self.rank(spot))
+    pub fn rank_of(&self, item: Guess) -> Option<usize> {
+        self.settle(item).map(|spot| self.rank(spot))
     }
 
     /// The score of the first item.
     pub(super) fn lowest(&self) -> Option<Score> {
-        self.chunks.first().map(|chunk| chunk.blocks[0].items[0].score)
+        self.chunks.first().map(|chunk| chunk.blocks[0].items()[0].score)
+    }
+
+    /// The items of ranks that there are, in either direction.
+    pub fn walk(&self, ranks: Range<usize>, downwards: bool) -> impl Iterator<Item = u32> {
+        if downwards {
+            Left(self.downwards(ranks.end.saturating_sub(1)).take(ranks.len()))
+        } else {
+            Right(self.upwards(ranks.start).take(ranks.len()))
+        }
     }
 
     /// The items from `rank` on, upwards.
-    pub fn upwards(&self, rank: usize) -> impl Iterator<Item = u32> {
+    fn upwards(&self, rank: usize) -> impl Iterator<Item = u32> {
         let spot = self.spot(rank);
         let chunk = spot.map(|spot| &self.chunks[spot.chunk].blocks);
         let first =
-            spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block].items[spot.offset..]);
+            spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block].items()[spot.offset..]);
         let rest = spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block + 1..]);
         let others = spot.map_or(&[][..], |spot| &self.chunks[spot.chunk + 1..]);
         let others = others.iter().flat_map(|chunk| &chunk.blocks);
-        first.iter().chain(rest.iter().chain(others).flat_map(|block| &block.items)).map(|ranked| ranked.item)
+        first.iter().chain(rest.iter().chain(others).flat_map(Block::items)).map(|ranked| ranked.item)
     }
 
     /// The items from `rank` on, downwards.
-    pub fn downwards(&self, rank: usize) -> impl Iterator<Item = u32> {
+    fn downwards(&self, rank: usize) -> impl Iterator<Item = u32> {
         let spot = self.spot(rank);
         let chunk = spot.map(|spot| &self.chunks[spot.chunk].blocks);
         let first =
-            spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block].items[..=spot.offset]);
+            spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[spot.block].items()[..=spot.offset]);
         let rest = spot.zip(chunk).map_or(&[][..], |(spot, blocks)| &blocks[..spot.block]);
         let others = spot.map_or(&[][..], |spot| &self.chunks[..spot.chunk]);
         let others = others.iter().rev().flat_map(|chunk| chunk.blocks.iter().rev());
         first
             .iter()
             .rev()
-            .chain(rest.iter().rev().chain(others).flat_map(|block| block.items.iter().rev()))
+            .chain(rest.iter().rev().chain(others).flat_map(|block| block.items().iter().rev()))
             .map(|ranked| ranked.item)
     }
 
     /// Adds an item behind all for which `is_before` is true.
-    pub fn insert(&mut self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) {
-        let Some(Spot { chunk: at, block, offset }) = self.find(is_before) else {
-            let blocks = vec![Block { last: item, items: vec![item] }];
+    pub fn insert(&mut self, item: Ranked, mut is_before: impl FnMut(Ranked) -> bool) {
+        // Most come behind all others, as with scores that are times.
+        let spot = self.behind_all(&mut is_before).or_else(|| self.find(is_before));
+        let Some(Spot { chunk: at, block, offset }) = spot else {
+            let blocks = vec![Block::of(&[item], 1)];
             *self = Self { chunks: vec![Arc::new(Chunk { len: 1, blocks })], blocks: 1 };
             return;
         };
@@ -213,9 +221,13 @@ impl Ranks {
         // What comes in order leaves full blocks and chunks behind.
         let is_last = offset == chunk.blocks[block].len();
         if chunk.blocks[block].len() < BLOCK_ITEMS_MAX {
-            chunk.blocks[block].edit(|items| items.insert(offset, item));
+            chunk.blocks[block].insert(offset, item);
         } else {
-            let next = if is_last { Block::of(&[item]) } else { chunk.blocks[block].halve(offset, item) };
+            let next = if is_last {
+                Block::of(&[item], BLOCK_ITEMS_MAX)
+            } else {
+                chunk.blocks[block].halve(offset, item)
+            };
             chunk.blocks.insert(block + 1, next);
             self.blocks += 1;
         }
@@ -230,23 +242,55 @@ impl Ranks {
     }
 
     /// Gives an item another number.
-    pub fn renumber(&mut self, item: Ranked, number: u32, is_before: impl FnMut(Ranked) -> bool) {
-        let Some(spot) = self.find_item(item, is_before) else { return };
-        let block = &mut Arc::make_mut(&mut self.chunks[spot.chunk]).blocks[spot.block];
-        block.edit(|items| items[spot.offset].item = number);
+    pub fn renumber(&mut self, item: Guess, number: u32) {
+        let Some(spot) = self.settle(item) else { return };
+        Arc::make_mut(&mut self.chunks[spot.chunk]).blocks[spot.block].renumber(spot.offset, number);
     }
 
-    /// Removes an item.
-    pub fn remove(&mut self, item: Ranked, is_before: impl FnMut(Ranked) -> bool) {
-        let Some(Spot { chunk: at, block, offset }) = self.find_item(item, is_before) else { return };
+    /// Gives all items other numbers, or the same. A chunk that a clone has too is copied only if it changes.
+    pub fn renumber_all(&mut self, number: impl Fn(u32) -> u32) {
+        for chunk in &mut self.chunks {
+            let mut items = chunk.blocks.iter().flat_map(Block::items);
+            if Arc::strong_count(chunk) == 1 || items.any(|ranked| number(ranked.item) != ranked.item) {
+                Arc::make_mut(chunk).blocks.iter_mut().for_each(|block| block.renumber_all(&number));
+            }
+        }
+    }
+
+    /// Removes an item; its `heir` gets its number.
+    pub fn swap_remove(&mut self, item: Guess, heir: Option<Guess>) {
+        let Guess { near, wanted } = item;
+        let moving = self.chunks[near.chunk].blocks[near.block].nearer_side(near.offset);
+        near::fetch(moving, size_of_val(moving));
+        let Some(spot) = self.settle(item) else { return };
+        if let Some(heir) = heir {
+            self.renumber(heir, wanted.item);
+        }
+        self.remove_from(spot, 1);
+    }
+
+    /// Removes the items of these ranks.
+    pub fn cut(&mut self, ranks: Range<usize>) {
+        let mut left = ranks.len();
+        while left > 0
+            && let Some(spot) = self.spot(ranks.start)
+        {
+            let count = left.min(self.chunks[spot.chunk].blocks[spot.block].len() - spot.offset);
+            self.remove_from(spot, count);
+            left -= count;
+        }
+    }
+
+    /// Removes so many items of one block.
+    fn remove_from(&mut self, Spot { chunk: at, block, offset }: Spot, count: usize) {
         let Chunk { len, blocks } = Arc::make_mut(&mut self.chunks[at]);
-        blocks[block].edit(|items| items.remove(offset));
-        *len -= 1;
-        if blocks[block].items.is_empty() {
+        blocks[block].remove(offset..offset + count);
+        *len -= count;
+        if blocks[block].len() == 0 {
             blocks.remove(block);
         } else if let Some(later) = joining(blocks.len(), block, |at| blocks[at].len(), BLOCK_ITEMS_MAX / 2) {
             let next = blocks.remove(later);
-            blocks[later - 1].edit(|items| items.extend_from_slice(&next.items));
+            blocks[later - 1].append(next.items());
         } else {
             return;
         }
@@ -272,9 +316,11 @@ impl Ranks {
     fn check(&self) {
         let blocks: Vec<_> = self.chunks.iter().flat_map(|chunk| &chunk.blocks).collect();
         assert!(blocks.iter().all(|block| (1..=BLOCK_ITEMS_MAX).contains(&block.len())));
-        assert!(blocks.len() == 1 || blocks.iter().all(|block| block.items.capacity() == BLOCK_ITEMS_MAX));
+        assert!(blocks.len() == 1 || blocks.iter().all(|block| block.room() == BLOCK_ITEMS_MAX));
         assert!(
-            blocks.iter().all(|block| block.items.last().is_some_and(|last| last.item == block.last.item))
+            blocks
+                .iter()
+                .all(|block| block.items().last().is_some_and(|last| last.item == block.last().item))
         );
         assert!(self.chunks.iter().all(|chunk| (1..=CHUNK_BLOCKS_MAX).contains(&chunk.blocks.len())));
         assert!(
@@ -290,7 +336,7 @@ impl Scattered for Ranks {
         mover.each(&mut self.chunks, |chunk, mover| {
             if let Some(chunk) = mover.shared(chunk) {
                 mover.row(&mut chunk.blocks);
-                mover.each(&mut chunk.blocks, |block, mover| mover.row(&mut block.items));
+                mover.each(&mut chunk.blocks, Block::gather);
             }
         });
     }

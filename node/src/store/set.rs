@@ -17,6 +17,7 @@ use super::int_set::IntSet;
 use super::integer;
 use super::item::Item;
 use super::members::{Layout, Loose, Members, Shelved, Shelves};
+use super::near;
 use super::packed::{Packed, PackedRef, Word, fits_flat, fits_flat_again};
 use super::value::{StringRef, ValueRef};
 
@@ -59,8 +60,18 @@ impl Layout for Member {
 }
 
 impl Table {
-    fn add(&mut self, member: Item<'_>) {
-        if self.members.find(&member).is_none() {
+    /// Of members that all differ.
+    fn of_distinct(members: &[StringRef<'_>]) -> Self {
+        let mut table = Self { members: Members::with_room(members.len()), bytes: 0 };
+        for row in members.chunks(near::ROW_ITEMS) {
+            table.members.fetch_named(row.iter().filter_map(|member| member.text()));
+            row.iter().for_each(|member| table.add(member.spelled(&mut itoa::Buffer::new()).into(), true));
+        }
+        table
+    }
+
+    fn add(&mut self, member: Item<'_>, is_new: bool) {
+        if is_new || self.members.find(&member).is_none() {
             self.bytes += member.len();
             self.members.push(Loose::new(&[], member));
         }
@@ -138,11 +149,13 @@ impl Set {
     }
 
     /// Of members that all differ, so that none has to be looked for among the others.
-    pub fn of_distinct<'a>(members: impl IntoIterator<Item = StringRef<'a>>) -> Self {
-        let (mut members, mut numbers) = (members.into_iter().peekable(), Vec::new());
-        while numbers.len() < INTEGERS_MAX
-            && let Some(&StringRef::Integer(number)) = members.peek()
-        {
+    #[must_use]
+    pub fn of_distinct(members: &[StringRef<'_>]) -> Self {
+        if members.len() > INTEGERS_MAX {
+            return Self(Form::Table(Box::new(Table::of_distinct(members))));
+        }
+        let (mut members, mut numbers) = (members.iter().copied().peekable(), Vec::new());
+        while let Some(&StringRef::Integer(number)) = members.peek() {
             numbers.push(number);
             members.next();
         }
@@ -155,7 +168,7 @@ impl Set {
                 (Form::Packed(packed), StringRef::Integer(number)) if packed.len() < PACKED_MEMBERS_MAX => {
                     packed.push(Word::Integer(number))
                 }
-                _ => set.add(member.spelled(&mut itoa::Buffer::new())),
+                _ => set.keep(member.spelled(&mut itoa::Buffer::new()).into(), true),
             }
         }
         set
@@ -213,7 +226,7 @@ impl Set {
             self.unpack();
         }
         if let Form::Table(table) = &mut self.0 {
-            table.add(item);
+            table.add(item, is_new);
         }
     }
 
@@ -243,7 +256,7 @@ impl Set {
         let mut table = Box::<Table>::default();
         self.view()
             .iter()
-            .for_each(|member| table.add(Item::Plain(member.spelled(&mut itoa::Buffer::new()))));
+            .for_each(|member| table.add(Item::Plain(member.spelled(&mut itoa::Buffer::new())), true));
         self.0 = Form::Table(table);
     }
 

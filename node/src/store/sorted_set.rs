@@ -6,6 +6,7 @@
 //! The table keeps an order of its own, for walks and for chance: that in which members came, except that the last
 //! one takes the place of one that is removed. It follows from the changes alone, so it is the same on all copies.
 
+mod cut;
 mod view;
 
 use std::ops::Range;
@@ -15,8 +16,9 @@ use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::members::{Layout, Loose, Members, Shelved, Shelves};
+use super::near;
 use super::packed::{Packed, Word};
-use super::ranks::{Ranked, Ranks};
+use super::ranks::{Guess, Ranked, Ranks};
 use super::score::Score;
 
 /// Most members of a packed sorted set, and the longest, bytes (Redis' defaults).
@@ -140,7 +142,9 @@ impl Table {
         let index = match self.find(member) {
             Some((_, old)) if old == score => return,
             Some((index, old)) => {
-                self.take_rank(index, old, member);
+                self.approach(index, old, member)
+                    .into_iter()
+                    .for_each(|old| self.ranks.swap_remove(old, None));
                 self.members.overwrite(index, 0, &score.to_bytes());
                 index
             }
@@ -154,27 +158,22 @@ impl Table {
         self.ranks = ranks;
     }
 
-    fn take_rank(&mut self, index: usize, score: Score, member: &[u8]) {
-        let mut ranks = std::mem::take(&mut self.ranks);
-        ranks.remove(Ranked { score, item: index as u32 }, |item| self.is_before(item, score, member));
-        self.ranks = ranks;
+    /// About where the member with this index stands in the order.
+    fn approach(&self, index: usize, score: Score, member: &[u8]) -> Option<Guess> {
+        self.ranks
+            .approach(Ranked { score, item: index as u32 }, |other| self.is_before(other, score, member))
     }
 
     fn remove(&mut self, member: &[u8]) {
         let Some((index, score)) = self.find(member) else { return };
-        self.take_rank(index, score, member);
         // The last one takes the place of the one that is removed.
         let last = self.members.len() - 1;
-        if index != last {
-            let mut ranks = std::mem::take(&mut self.ranks);
-            if let Some((moved, score)) = self.pair(last as u32) {
-                let old = Ranked { score, item: last as u32 };
-                ranks.renumber(old, index as u32, |item| self.is_before(item, score, &moved));
-            }
-            self.ranks = ranks;
-        }
+        let moved = self.pair(last as u32).filter(|_| index != last);
+        let moved = moved.and_then(|(member, score)| self.approach(last, score, &member));
+        let Some(gone) = self.approach(index, score, member) else { return };
         self.members.swap_remove(index);
         self.bytes -= member.len();
+        self.ranks.swap_remove(gone, moved);
     }
 }
 
@@ -205,7 +204,10 @@ impl SortedSet {
             || first.iter().any(|(member, _)| member.len() > PACKED_MEMBER_BYTES_MAX)
         {
             let mut set = Self::table();
-            first.into_iter().chain(pairs).for_each(|(member, score)| set.keep(member, score, true));
+            for row in near::rows(first.into_iter().chain(pairs)) {
+                set.view().fetch(row.iter().map(|(member, _)| member.bytes()));
+                row.into_iter().for_each(|(member, score)| set.keep(member, score, true));
+            }
             return set;
         }
         first.sort_unstable_by(|one, other| (one.1, &*one.0).cmp(&(other.1, &*other.0)));
@@ -269,10 +271,15 @@ impl SortedSet {
         }
     }
 
-    /// Removes the members of these ranks from one that is packed.
-    pub(super) fn cut(&mut self, ranks: Range<usize>) {
-        let Form::Packed(packed) = &mut self.0 else { unreachable!("a table loses one member at a time") };
-        packed.remove(2 * ranks.start, 2 * ranks.len());
+    /// Removes the members of ranks that there are, the lowest or the highest first; `see` is shown each.
+    pub(super) fn cut(&mut self, ranks: Range<usize>, downwards: bool, see: impl FnMut(Pair<'_>)) {
+        match &mut self.0 {
+            Form::Packed(packed) => {
+                SortedSetRef::from(packed.as_ref()).walk(ranks.clone(), downwards).for_each(see);
+                packed.remove(2 * ranks.start, 2 * ranks.len());
+            }
+            Form::Table(table) => table.cut(ranks, downwards, see),
+        }
     }
 
     /// Becomes a table, in the same order.

@@ -279,6 +279,15 @@ impl PartialEq for StringRef<'_> {
 impl Eq for StringRef<'_> {}
 
 impl<'a> StringRef<'a> {
+    /// Its bytes, unless it is kept as an integer.
+    #[must_use]
+    pub fn text(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Integer(_) => None,
+            Self::Bytes(bytes) | Self::Raw(bytes) => Some(bytes),
+        }
+    }
+
     /// An owned copy.
     #[must_use]
     pub fn to_value(self) -> StringValue {

@@ -14,7 +14,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.a
 sys.path.insert(0, os.path.join(ROOT, "scripts", "lib"))
 
 import build  # noqa: E402
-from bench import load, memory, profile, rebalance, report, servers, stalls  # noqa: E402
+from bench import load, members, memory, profile, rebalance, report, servers, stalls  # noqa: E402
 from local import Problem  # noqa: E402
 
 LIMIT_SECONDS = 100
@@ -143,6 +143,10 @@ class Runs(unittest.TestCase):
     def test_expiry(self):
         _, told = self.script("expiry", "--keys", 2000, "--span", 100, "--rounds", 1, "--seconds", 0.1)
         self.assertEqual([0 <= row[3] < 1000 for row in told["tables"][0]["rows"]], [True, True], told)
+
+    def test_members(self):
+        _, told = self.script("members", "--rounds", 1, "--members", 600, "--sizes", 300, "--settle", 0)
+        self.assertEqual([name for name, _, ours, _ in told["tables"][0]["rows"] if ours > 0], list(members.CASES), told)
 
     def test_overhead(self):
         _, told = self.script("overhead", "--rounds", 1, "--seconds", 0.2, "--visits", 20)

@@ -6,6 +6,7 @@
 
 use crate::command::args::{integer, invalid_expire, is};
 use crate::command::key::expire::Conditions;
+use crate::command::named::Named;
 use crate::command::{Call, Stop};
 use crate::store::keyspace::Place;
 use crate::store::{Change, Classes, Hash, HashChange};
@@ -65,7 +66,10 @@ pub(super) fn each_field(
     let place = call.place(1);
     call.reply.array(call.args.len() - first);
     let (mut is_changed, mut is_deleted) = (false, false);
-    for index in first..call.args.len() {
+    let mut fields = Named::all(call.args, first);
+    while let Some(index) =
+        fields.next(|| call.keyspace.peek(place.key, call.now_ms).map(|entry| entry.value()))
+    {
         let field = call.arg(index);
         match one(call, place, field)? {
             Step::Nothing => {}

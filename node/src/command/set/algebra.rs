@@ -68,7 +68,8 @@ fn store(call: &mut Call<'_>, operation: Operation, event: &'static str) {
         read_all(call, keys.clone())?;
         let members = combine(operation, &sets(call.keyspace, call, keys), usize::MAX);
         call.room_for_result(members.iter().map(|member| member.len()))?;
-        let result = Set::of_distinct(members);
+        let result = Set::of_distinct(&members);
+        drop(members);
         let (target, count) = (call.place(1), result.view().len());
         if count == 0 {
             call.delete_and_notify(target);
@@ -149,8 +150,12 @@ fn intersection<'s>(sets: &[Option<SetRef<'s>>], limit: usize) -> Vec<StringRef<
     let Some((smallest, others)) = sets.split_first() else { return Vec::new() };
     let is_slow = |set: &SetRef<'_>, questions| Operand::Plain(*set).is_slow_for(questions);
     if !others.iter().any(|other| is_slow(other, smallest.len().min(limit))) {
-        let members = smallest.iter().filter(|member| others.iter().all(|other| other.has(*member)));
-        return members.take(limit).collect();
+        let members = others
+            .first()
+            .copied()
+            .map_or(Operand::None, Operand::Plain)
+            .ahead(smallest.iter(), |member| member.text());
+        return members.filter(|member| others.iter().all(|other| other.has(*member))).take(limit).collect();
     }
     // They are no more than a packed set has.
     let mut members: Vec<_> = smallest.iter().collect();
@@ -167,11 +172,21 @@ fn intersection<'s>(sets: &[Option<SetRef<'s>>], limit: usize) -> Vec<StringRef<
     members
 }
 
+/// The first set is asked, unless that is slow; what the others add to it is noted, if there are several.
 fn union<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
-    let at_least = sets.iter().flatten().map(|set| set.len()).max().unwrap_or(0);
-    let mut seen = HashSet::with_capacity_and_hasher(at_least, RandomState::default());
-    let members = sets.iter().flatten().flat_map(|set| set.iter());
-    members.filter(|member| seen.insert(Identity::of(*member))).collect()
+    let mut sets = sets.iter().flatten().peekable();
+    let first = sets.next_if(|first| !first.is_searched()).copied();
+    let (may_repeat, mut seen) = (sets.clone().count() > 1, HashSet::with_hasher(RandomState::default()));
+    if may_repeat {
+        seen.reserve(sets.clone().map(|set| set.len()).max().unwrap_or(0));
+    }
+    let others = first
+        .map_or(Operand::None, Operand::Plain)
+        .ahead(sets.flat_map(|set| set.iter()), |member| member.text());
+    let added = others.filter(|&member| {
+        first.is_none_or(|first| !first.has(member)) && (!may_repeat || seen.insert(Identity::of(member)))
+    });
+    first.into_iter().flat_map(SetRef::iter).chain(added).collect()
 }
 
 /// A member, however its set keeps it.
@@ -195,5 +210,9 @@ impl<'s> Identity<'s> {
 fn difference<'s>(sets: &[Option<SetRef<'s>>]) -> Vec<StringRef<'s>> {
     let Some((Some(first), others)) = sets.split_first() else { return Vec::new() };
     let others = Subtrahends::new(others.iter().flatten().copied().map(Operand::Plain), first.len());
-    first.iter().filter(|member| others.lack(member.spelled(&mut itoa::Buffer::new()))).collect()
+    others
+        .first()
+        .ahead(first.iter(), |member| member.text())
+        .filter(|member| others.lack(member.spelled(&mut itoa::Buffer::new())))
+        .collect()
 }

@@ -2,6 +2,7 @@
 
 use super::number;
 use crate::command::args::is;
+use crate::command::named::Named;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
 use crate::store::{Change, Classes, Kind, Score, SortedSet, SortedSetChange};
 
@@ -92,8 +93,9 @@ fn add(call: &mut Call<'_>, mut options: Options) -> Result<(), Stop> {
     let args = call.args;
     let (added, changed, last) = call.edit(place, Kind::SortedSet, |set| {
         let (mut added, mut changed, mut last) = (0, 0, None);
-        for index in (first..args.len()).step_by(2) {
-            let (given, member) = (number::parse(&args[index])?, &args[index + 1]);
+        let mut members = Named::of_pairs(args, first + 1);
+        while let Some(index) = set.next(&mut members) {
+            let (given, member) = (number::parse(&args[index - 1])?, &args[index]);
             let old = set.view::<SortedSet>().score(member);
             last = options.score(old.map(Score::get), given)?;
             let Some(score) = last.and_then(Score::new).filter(|score| old != Some(*score)) else { continue };

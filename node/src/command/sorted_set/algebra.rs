@@ -277,9 +277,13 @@ fn union<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> Vec<Found<'s>> {
 fn intersection<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> impl Iterator<Item = Found<'s>> {
     let (first, others) =
         sources.split_first().map_or((None, &[][..]), |(first, others)| (Some(first), others));
-    first
+    let members = first
         .into_iter()
-        .flat_map(|first| first.set.iter().map(move |(member, number)| (member, number * first.weight)))
+        .flat_map(|first| first.set.iter().map(move |(member, number)| (member, number * first.weight)));
+    others
+        .first()
+        .map_or(Operand::None, |other| other.set)
+        .ahead(members, |(member, _)| Some(member))
         .filter_map(move |(member, number)| {
             let mut total = number_or_zero(number);
             for other in others {
@@ -292,6 +296,7 @@ fn intersection<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> impl Iterat
 fn difference<'s>(sources: &[Source<'s>]) -> Vec<Found<'s>> {
     let Some((first, others)) = sources.split_first() else { return Vec::new() };
     let others = Subtrahends::new(others.iter().map(|other| other.set), first.len());
-    let members = first.set.iter().filter(|(member, _)| others.lack(member));
+    let members = others.first().ahead(first.set.iter(), |(member, _)| Some(member));
+    let members = members.filter(|(member, _)| others.lack(member));
     members.map(|(member, number)| (member, score(number))).collect()
 }

@@ -53,7 +53,8 @@ fn pop(
     let (set, reply) = call.read_beside::<SortedSet>(place)?;
     let count = set.map_or(0, SortedSetRef::len).min(count);
     if let Some(set) = set.filter(|_| count > 1) {
-        let members = set.walk(0..set.len(), end == End::Highest).take(count).map(|(member, _)| member);
+        let first = if end == End::Highest { set.len() - count } else { 0 };
+        let members = set.walk(first..first + count, end == End::Highest).map(|(member, _)| member);
         allowance.admit(reply, members, AROUND_BYTES + SCORE_BYTES)?;
     }
     open(reply, count);

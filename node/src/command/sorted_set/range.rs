@@ -11,7 +11,7 @@ use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop, reply_string};
 use crate::store::keyspace::Place;
 use crate::store::picks::{Pick, Picks};
-use crate::store::{Classes, Collection, SortedSet, SortedSetChange, SortedSetRef, Value, ValueRef};
+use crate::store::{Classes, Collection, SortedSet, SortedSetRef, Value, ValueRef};
 
 /// What a command of this kind fixes; `None` where its options say it.
 #[derive(Clone, Copy)]
@@ -173,10 +173,7 @@ pub fn zrangestore(call: &mut Call<'_>) {
         let set = call.seen::<SortedSet>(source);
         let members = || set.into_iter().flat_map(|set| set.walk(request.ranks(set), false));
         call.room_for_result(members().map(|(member, _)| member.len()))?;
-        let mut found = SortedSet::default();
-        for (member, score) in members() {
-            found.apply(&SortedSetChange::Put { member, score });
-        }
+        let found = SortedSet::of_distinct(members());
         let target = call.place(1);
         store(call, target, found, "zrangestore");
         Ok(())

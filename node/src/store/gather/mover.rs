@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 use bytes::Bytes;
-use hashbrown::HashTable;
 use smallvec::{Array, SmallVec};
 
 use crate::store::allocator::{
@@ -258,6 +257,17 @@ impl Mover {
         Arc::get_mut(value)
     }
 
+    /// The same with a slice.
+    pub fn shared_slice<T: Clone>(&mut self, slice: &mut Arc<[T]>) {
+        if self.errand == Errand::Separate {
+            Arc::make_mut(slice);
+        } else if Arc::get_mut(slice).is_some() {
+            self.look(slice, COUNTS_BYTES + size_of_val(&**slice), Arc::as_ptr, |slice| {
+                Arc::from(&slice[..])
+            });
+        }
+    }
+
     /// Moves a name. Others who have it keep the old one, until they are given the new.
     pub fn name(&mut self, name: &mut Arc<[u8]>) {
         self.look(name, COUNTS_BYTES + name.len(), Arc::as_ptr, |name| Arc::from(&name[..]));
@@ -273,12 +283,6 @@ impl Mover {
             *name = Arc::clone(found);
             self.left = self.left.saturating_sub(1 + name.len() / SEARCHED_BYTES);
         }
-    }
-
-    /// Moves a hash table.
-    pub fn table<T: Clone>(&mut self, table: &mut HashTable<T>) {
-        let place = |table: &HashTable<T>| table.iter().next().map_or(std::ptr::null(), std::ptr::from_ref);
-        self.look(table, table.allocation_size(), place, |table| table.clone());
     }
 
     /// Moves bytes, unless somebody else has them.

@@ -48,6 +48,11 @@ impl Deadlines {
         self.fields.view().score(field).map(deadline_of)
     }
 
+    /// Asks for the memory of those of these fields.
+    pub fn fetch<'n>(&self, fields: impl Iterator<Item = &'n [u8]>) {
+        self.fields.view().fetch(fields);
+    }
+
     /// Whether a field is hidden.
     #[must_use]
     pub fn hides(&self, field: &[u8]) -> bool {

@@ -54,6 +54,13 @@ impl<'a> From<SmallHash<'a>> for HashRef<'a> {
 }
 
 impl<'a> HashRef<'a> {
+    pub(in crate::store) fn fetch<'n>(self, names: impl Iterator<Item = &'n [u8]> + Clone) {
+        self.deadlines.inspect(|deadlines| deadlines.fetch(names.clone()));
+        if let FormRef::Table(table) = self.form {
+            table.fields.fetch_named(names);
+        }
+    }
+
     pub(in crate::store) fn is_shared(self) -> bool {
         matches!(self.form, FormRef::Table(table) if table.fields.is_shared())
     }

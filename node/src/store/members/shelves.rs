@@ -18,6 +18,7 @@ use crate::store::allocator::{SHORT_BYTES_MAX, fitting, roomy};
 use crate::store::gather::{Mover, Scattered};
 use crate::store::growth::{clone_with_room, reserve_one};
 use crate::store::item::Item;
+use crate::store::near;
 use crate::store::text::Text;
 
 const SHELF_ITEMS: usize = 32;
@@ -157,6 +158,27 @@ impl<L> Shelves<L> {
         match (&self.row[at / SHELF_ITEMS], at % SHELF_ITEMS) {
             (Shelf::Joined(joined), at) => Shelved { bytes: &joined.bytes[joined.place(at)], tail: None },
             (Shelf::Apart(texts), at) => Shelved { bytes: &texts[at], tail: texts[at].tail() },
+        }
+    }
+
+    /// Asks for what tells where that string is.
+    #[inline]
+    pub(super) fn fetch_shelf(&self, at: usize) {
+        near::fetch(self.row.as_ptr().wrapping_add(at / SHELF_ITEMS), size_of::<Shelf>());
+    }
+
+    /// Asks for its beginning; of one that is kept apart, for what leads there.
+    #[inline]
+    pub(super) fn fetch_string(&self, at: usize) {
+        match (&self.row[at / SHELF_ITEMS], at % SHELF_ITEMS) {
+            (Shelf::Joined(joined), at) => {
+                let place = joined.place(at);
+                near::fetch(
+                    joined.bytes.as_ptr().wrapping_add(place.start),
+                    place.len().clamp(1, near::LINE_BYTES),
+                );
+            }
+            (Shelf::Apart(texts), at) => near::fetch_line(texts.as_ptr().wrapping_add(at)),
         }
     }
 

@@ -120,3 +120,18 @@ fn what_one_change_moves_is_bounded_and_memory_follows_the_number_of_items() {
     }
     assert!(members.heap_bytes() < 4096, "{}", members.heap_bytes());
 }
+
+#[test]
+fn one_that_has_room_beforehand_takes_about_as_much_as_one_that_grew() {
+    for count in [0, 1, 256, 257, 700, 1024, 1300, 20_000] {
+        let (mut ready, mut grown) = (Strings::with_room(count), Strings::default());
+        let model = Vec::from_iter((0..count as u32).map(|number| (number, 5, 0)));
+        for members in [&mut ready, &mut grown] {
+            for &(number, length, _) in &model {
+                members.push(string(number, length));
+            }
+            check(members, &model);
+        }
+        assert!(ready.heap_bytes() <= grown.heap_bytes() * 5 / 4, "with {count}");
+    }
+}

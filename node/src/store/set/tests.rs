@@ -52,7 +52,7 @@ proptest! {
         let found: BTreeSet<_> = set.view().iter().map(|member| member.bytes().into_owned()).collect();
         prop_assert_eq!(&found, &model);
         prop_assert!(set.view().iter().enumerate().all(|(at, member)| set.view().nth(at) == Some(member)));
-        let (added, built) = (set.view().iter().collect::<Set>(), Set::of_distinct(set.view().iter()));
+        let (added, built) = (set.view().iter().collect::<Set>(), Set::of_distinct(&Vec::from_iter(set.view().iter())));
         prop_assert!(added == set && built == set && built.view().form() == added.view().form());
         if let Form::Table(table) = set.0 {
             prop_assert_eq!(table.bytes, model.iter().map(Vec::len).sum::<usize>());

@@ -57,6 +57,12 @@ impl<'a> From<SmallSet<'a>> for SetRef<'a> {
 }
 
 impl<'a> SetRef<'a> {
+    pub(in crate::store) fn fetch<'n>(self, names: impl Iterator<Item = &'n [u8]>) {
+        if let FormRef::Table(table) = self.0 {
+            table.members.fetch_named(names);
+        }
+    }
+
     pub(in crate::store) fn is_shared(self) -> bool {
         matches!(self.0, FormRef::Table(table) if table.members.is_shared())
     }

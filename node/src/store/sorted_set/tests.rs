@@ -90,7 +90,7 @@ proptest! {
         model.compare(set.view())?;
         if let Form::Table(table) = &set.0 {
             prop_assert_eq!(table.bytes, model.scores.keys().map(Vec::len).sum::<usize>());
-            prop_assert_eq!(table.ranks.upwards(0).count(), set.view().len());
+            prop_assert_eq!(table.ranks.walk(0..usize::MAX, false).count(), set.view().len());
         }
         for member in model.scores.clone().into_keys().skip(3) {
             set.apply(&SortedSetChange::Remove { member: Item::Plain(&member) });
@@ -98,6 +98,43 @@ proptest! {
         }
         model.compare(set.view())?;
     }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+    /// A copy that is told names, or is of another release, has to end with the same table.
+    #[test]
+    fn a_cut_leaves_what_single_removals_leave(
+        len in prop_oneof![1..300_usize, 4000..7000_usize],
+        (stride, scores) in (proptest::sample::select(vec![1, 6_999, 7_919]), proptest::sample::select(vec![1, 30, 7_000])),
+        cuts in proptest::collection::vec((any::<bool>(), 0..3_usize, prop_oneof![0..70_usize, 0..3000_usize]), 1..5),
+    ) {
+        let mut set = SortedSet::default();
+        for number in 0..len {
+            set.put(format!("m{number}").as_bytes(), Score::new((number * stride % scores) as f64).unwrap());
+        }
+        let owned = |(member, score): Pair<'_>| (member.to_vec(), score);
+        for (downwards, halves, count) in cuts {
+            let count = count.min(set.view().len());
+            let first = (set.view().len() - count) * halves / 2;
+            let (mut singly, mut seen) = (set.clone(), Vec::new());
+            set.cut(first..first + count, downwards, |pair| seen.push(owned(pair)));
+            prop_assert!(singly.view().walk(first..first + count, downwards).map(owned).eq(seen.iter().cloned()));
+            seen.iter().for_each(|(member, _)| singly.remove(member));
+            prop_assert!(set.view().iter().eq(singly.view().iter()));
+            prop_assert!(set.view().upwards(0).eq(singly.view().upwards(0)));
+            prop_assert!(set.view().upwards(0).enumerate().all(|(rank, (member, _))| set.view().rank(&member) == Some(rank)));
+            prop_assert_eq!(set.view().text_bytes(), singly.view().text_bytes());
+        }
+    }
+}
+
+#[test]
+fn a_last_member_with_another_score_does_not_decide_a_range_of_names() {
+    let mut set = SortedSet::default();
+    (0..199).for_each(|number| set.put(format!("m{number:03}").as_bytes(), Score::default()));
+    set.put(b"a", Score::ONE);
+    assert_eq!(set.view().count_by_name(|name| name <= b"m010".as_slice()), 11);
 }
 
 #[test]

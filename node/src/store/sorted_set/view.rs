@@ -10,8 +10,8 @@ use either::Either::{Left, Right};
 use super::{Form, Pair, Scored, SortedSet, Table, score_of, spelled};
 use crate::store::collection::{Collection, Scan};
 use crate::store::item::Item;
+use crate::store::near;
 use crate::store::packed::{PackedRef, Word};
-use crate::store::ranks::Ranked;
 use crate::store::score::Score;
 use crate::store::value::ValueRef;
 
@@ -33,6 +33,12 @@ impl<'a> From<PackedRef<'a>> for SortedSetRef<'a> {
 }
 
 impl<'a> SortedSetRef<'a> {
+    pub(in crate::store) fn fetch<'n>(self, names: impl Iterator<Item = &'n [u8]>) {
+        if let FormRef::Table(table) = self.0 {
+            table.members.fetch_named(names);
+        }
+    }
+
     pub(in crate::store) fn is_shared(self) -> bool {
         matches!(self.0, FormRef::Table(table) if table.members.is_shared())
     }
@@ -97,8 +103,7 @@ impl<'a> SortedSetRef<'a> {
             FormRef::Packed(packed) => packed.position(member, 2),
             FormRef::Table(table) => {
                 let (index, score) = table.find(member)?;
-                let item = Ranked { score, item: index as u32 };
-                table.ranks.rank_of(item, |ranked| table.is_before(ranked, score, member))
+                table.ranks.rank_of(table.approach(index, score, member)?)
             }
         }
     }
@@ -134,17 +139,14 @@ impl<'a> SortedSetRef<'a> {
 
     /// The members of ranks that there are, in either direction.
     pub fn walk(self, ranks: Range<usize>, downwards: bool) -> impl Iterator<Item = Pair<'a>> {
-        // Each is cut short by itself: so the form is asked for once, not for each member.
-        let count = ranks.len();
         match self.0 {
             FormRef::Packed(packed) => Left(packed_pairs(packed, ranks, downwards).map(spelled)),
             FormRef::Table(table) => {
-                let items = if downwards {
-                    Left(table.ranks.downwards(ranks.end.saturating_sub(1)).take(count))
-                } else {
-                    Right(table.ranks.upwards(ranks.start).take(count))
-                };
-                Right(items.filter_map(|item| table.pair(item)))
+                let fetch = |items: &[u32]| table.members.fetch(items.iter().map(|&item| item as usize));
+                Right(
+                    near::ahead(table.ranks.walk(ranks, downwards), fetch)
+                        .filter_map(|item| table.pair(item)),
+                )
             }
         }
     }
