@@ -69,9 +69,9 @@ pub trait Block: Default + Clone {
 pub struct Members<B> {
     /// All full but the last, which is not empty.
     blocks: SmallVec<[Arc<B>; 1]>,
-    len: usize,
     /// What those hold on the heap, bytes.
     block_bytes: usize,
+    len: usize,
     places: Places,
 }
 
@@ -88,7 +88,7 @@ impl<B: Block> Members<B> {
     /// An empty one that is about to get so many items.
     #[must_use]
     pub fn with_room(count: usize) -> Self {
-        Self { blocks: SmallVec::new(), len: 0, block_bytes: 0, places: Places::with_room(count) }
+        Self { blocks: SmallVec::new(), block_bytes: 0, len: 0, places: Places::with_room(count) }
     }
 
     /// Number of items.
