@@ -10,7 +10,7 @@ use std::ops::Range;
 use korum_protocol::resp::Args;
 
 use crate::store::ValueRef;
-use crate::store::near::ROW_ITEMS;
+use crate::store::row::AT_ONCE;
 
 /// Those that are still to come.
 pub(super) struct Named<'a> {
@@ -35,9 +35,9 @@ impl<'a> Named<'a> {
     #[inline]
     pub(super) fn next<'v>(&mut self, value: impl FnOnce() -> Option<ValueRef<'v>>) -> Option<usize> {
         if self.fetched == 0 && self.indexes.len() > 1 {
-            let names = self.indexes.clone().take(ROW_ITEMS).map(|index| &self.args[index]);
+            let names = self.indexes.clone().take(AT_ONCE).map(|index| &self.args[index]);
             value().into_iter().for_each(|value| value.fetch(names.clone()));
-            self.fetched = ROW_ITEMS;
+            self.fetched = AT_ONCE;
         }
         self.fetched = self.fetched.saturating_sub(1);
         self.indexes.next()

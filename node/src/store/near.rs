@@ -8,19 +8,19 @@
 
 use smallvec::SmallVec;
 
+use super::row::AT_ONCE;
+
 /// What a processor's caches move at once, bytes.
 pub(super) const LINE_BYTES: usize = 64;
-/// The memory of so many items of a collection is asked for together.
-pub const ROW_ITEMS: usize = 16;
 
-/// Up to [`ROW_ITEMS`].
-pub type Row<T> = SmallVec<[T; ROW_ITEMS]>;
+/// Up to [`AT_ONCE`] items of a collection, whose memory is asked for together.
+pub type Row<T> = SmallVec<[T; AT_ONCE]>;
 
 /// Items, a row at a time; none is empty.
 #[inline]
 pub fn rows<T>(mut items: impl Iterator<Item = T>) -> impl Iterator<Item = Row<T>> {
     std::iter::from_fn(move || {
-        Some(items.by_ref().take(ROW_ITEMS).collect::<Row<T>>()).filter(|row| !row.is_empty())
+        Some(items.by_ref().take(AT_ONCE).collect::<Row<T>>()).filter(|row| !row.is_empty())
     })
 }
 

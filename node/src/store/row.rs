@@ -16,7 +16,7 @@ use super::partitions::{Held, Store};
 use super::position::HashPosition;
 use super::segment::Segment;
 
-/// Commands of a row: as many accesses as a core has under way at a time, and few enough that nobody waits long for one
+/// Commands of a row, or items of a collection: as many accesses as a core has under way at a time, and few enough that nobody waits long for one
 /// of their locks (a few microseconds).
 pub const AT_ONCE: usize = 16;
 /// A row ends when it has copied so many bytes, for the same reason.

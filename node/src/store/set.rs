@@ -17,8 +17,8 @@ use super::int_set::IntSet;
 use super::integer;
 use super::item::Item;
 use super::members::{Layout, Loose, Members, Shelved, Shelves};
-use super::near;
 use super::packed::{Packed, PackedRef, Word, fits_flat, fits_flat_again};
+use super::row::AT_ONCE;
 use super::value::{StringRef, ValueRef};
 
 /// Most members of a set of integers (Redis' default).
@@ -63,7 +63,7 @@ impl Table {
     /// Of members that all differ.
     fn of_distinct(members: &[StringRef<'_>]) -> Self {
         let mut table = Self { members: Members::with_room(members.len()), bytes: 0 };
-        for row in members.chunks(near::ROW_ITEMS) {
+        for row in members.chunks(AT_ONCE) {
             table.members.fetch_named(row.iter().filter_map(|member| member.text()));
             row.iter().for_each(|member| table.add(member.spelled(&mut itoa::Buffer::new()).into(), true));
         }

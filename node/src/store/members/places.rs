@@ -102,15 +102,11 @@ impl Places {
 
     /// Adds a bucket, and gives it what belongs there of another one.
     fn divide(&mut self) {
-        let (new, mut moved) = (self.buckets.len(), None);
-        if new > 0 {
-            let is_moved = |place: &Place| place.hash >> new.ilog2() & 1 == 1;
-            self.on(parent(new), |bucket| {
-                moved = Some(Bucket::of(bucket.iter().filter(is_moved)));
-                *bucket = Bucket::of(bucket.iter().filter(|place| !is_moved(place)));
-            });
-        }
-        let moved = moved.unwrap_or_else(|| Bucket::with_room(0));
+        let new = self.buckets.len();
+        let Some(bit) = new.checked_ilog2() else { return *self = Self::with_room(1) };
+        let is_moved = |place: &Place| place.hash >> bit & 1 == 1;
+        let moved = Bucket::of(self.buckets[parent(new)].iter().filter(is_moved));
+        self.on(parent(new), |bucket| *bucket = Bucket::of(bucket.iter().filter(|place| !is_moved(place))));
         self.bucket_bytes += moved.heap_bytes();
         self.buckets.push(moved);
     }
