@@ -1,9 +1,11 @@
 //! Long writes of a primary that has room, to a replica that has none.
 
 use std::thread;
+use std::time::Duration;
 
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::Cluster;
+use korum_tests::harness::wait::until;
 
 use super::brim::{LIMIT, assert_within_the_tenth, fill_without_eviction, limit};
 use super::scratch::run;
@@ -84,6 +86,26 @@ fn keys_of_their_own_partition_go_before_them() {
             "{policy}: far more has gone than had to: {used} bytes are used of {LIMIT}"
         );
     }
+}
+
+#[test]
+fn a_client_of_the_replica_that_tries_again_and_again_finds_room_once_keys_may_go() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--replication", "2", "--maxmemory-policy", "volatile-lru"]);
+    let (tag, mut client) = (tag_of(&cluster, 0), cluster.client(0));
+    let mut replica = limit(&cluster, 1, "volatile-lru");
+    let keys = Vec::from_iter((0..250).map(|key| format!("{tag}{key}")));
+    for key in &keys {
+        assert_eq!(run(&mut client, &format!("SET {key} V"), 900_000).error(), None);
+    }
+    let mut write = || run(&mut replica, &format!("SET {tag}large V"), VALUE_BYTES);
+    assert!(write().text().starts_with("OOM"), "no key has a deadline");
+    for key in &keys {
+        assert_eq!(run(&mut client, &format!("EXPIRE {key} 900"), 0).integer(), Some(1));
+    }
+    until("its primary is waited for again", Duration::from_secs(30), || {
+        write().error().map_or(Ok(()), |why| Err(why.to_owned()))
+    });
 }
 
 #[test]

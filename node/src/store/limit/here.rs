@@ -61,6 +61,8 @@ struct Work {
     search: Option<Search>,
     /// When a write was last told to wait.
     put_off: Tick,
+    /// When other primaries last began to hear of a write that was refused.
+    told: Tick,
 }
 
 /// Too much is used, and a task makes room.
@@ -245,7 +247,13 @@ impl Here {
             let trust = (now.since(search.since) / outlook.rounds * TRUST).clamp(TRUST_MIN, TRUST_MAX);
             let spent = Spent { policy, left: outlook.may_go, until: now + trust, epoch: search.epoch };
             self.spent.store(Some(Arc::new(spent)));
-            self.expected.store(0, Relaxed);
+            // Others that are not waited for hear of it now and then, or who tries again and again would be refused for ever.
+            if now.since(work.told) >= IN_VAIN {
+                work.told = search.since;
+            }
+            if own >= 1.0 || now.since(work.told) >= PATIENCE {
+                self.expected.store(0, Relaxed);
+            }
             self.end(node, &mut work);
             return Pace::Done;
         }

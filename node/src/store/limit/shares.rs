@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use korum_protocol::id::{Epoch, NodeId};
 use korum_protocol::map::{PartitionId, View};
 
-use crate::node::Node;
+use crate::store::Store;
+use crate::store::evict::Policy;
 use crate::store::row::AT_ONCE;
 
 /// A partition is outsized with this part of a node's data, and so many times the usual size.
@@ -26,6 +27,9 @@ const KEPT_WEIGHT: f64 = 0.25;
 pub(super) struct Shares {
     by_primary: BTreeMap<NodeId, Tally>,
     all: Tally,
+    /// About what was in partitions of other primaries whose locks were taken, bytes. It may be most of the data. Nothing that
+    /// is held counts for prices, since other keys would go for it.
+    held_copies: usize,
     /// Of the map by which they were found.
     pub(super) epoch: Epoch,
     /// Those who should give have not for a while: their keys may have to stay.
@@ -41,22 +45,27 @@ struct Tally {
 }
 
 impl Shares {
-    /// Takes the lock of each partition that the node has, unless it is the primary of all.
-    pub(super) fn of(node: &Node) -> Self {
-        let (view, me) = (node.view(), node.id());
+    /// Of the store of the node `me`. Tries the lock of each partition that it has, unless it is the primary of all.
+    pub(super) fn of(store: &Store, view: &View, me: NodeId, policy: Option<Policy>) -> Self {
         let mut shares = Self { epoch: view.map.epoch, ..Self::default() };
-        let primaries = primaries_of_copies(&view, me);
+        let primaries = primaries_of_copies(view, me);
         if primaries.iter().all(|(_, primary)| *primary == Some(me)) {
             return shares;
         }
-        let (data, policy) = (node.store().counted_bytes() as usize, node.policy());
+        let data = store.counted_bytes() as usize;
         let outsized = (data / OUTSIZED_PART).max(OUTSIZED_TIMES * data / primaries.len());
+        let (mut unseen, mut busy, mut busy_copies) = (data, 0, 0);
         for row in primaries.chunks(AT_ONCE) {
-            row.iter().for_each(|&(id, _)| node.store().fetch_whole(id));
+            row.iter().for_each(|&(id, _)| store.fetch_whole(id));
             for &(id, primary) in row {
-                // Of what a slow command holds, as of others, little depends.
-                let (Some(primary), Some(mut held)) = (primary, node.store().try_lock(id)) else { continue };
+                let Some(mut held) = store.try_lock(id) else {
+                    busy += 1;
+                    busy_copies += usize::from(primary != Some(me));
+                    continue;
+                };
                 held.spare_the_count();
+                unseen = unseen.saturating_sub(held.counted_bytes);
+                let Some(primary) = primary else { continue };
                 let bytes = held.keyspace.memory_bytes();
                 let has_nothing = held.keyspace.is_empty() && held.keyspace.arriving_key().is_none();
                 if has_nothing && !view.row(id).holders.contains(&me) {
@@ -66,6 +75,7 @@ impl Shares {
                 shares.add(primary, bytes, kept);
             }
         }
+        shares.held_copies = unseen / busy.max(1) * busy_copies;
         shares
     }
 
@@ -80,7 +90,8 @@ impl Shares {
     /// The part of the bytes that are of this primary, up to 1.
     pub(super) fn part(&self, primary: NodeId) -> f64 {
         let bytes = self.by_primary.get(&primary).map_or(0, |tally| tally.bytes);
-        if self.all.bytes == 0 { 1.0 } else { bytes as f64 / self.all.bytes as f64 }
+        let all = self.all.bytes + self.held_copies;
+        if all == 0 { 1.0 } else { bytes as f64 / all as f64 }
     }
 
     /// How many times the usual this primary gives: 1 if its partitions are as large as all are on average.
@@ -103,13 +114,39 @@ fn primaries_of_copies(view: &View, node: NodeId) -> Vec<(PartitionId, Option<No
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::test_maps::{after, join, single};
+    use crate::command::test_maps::{after, join, single, split};
+    use crate::store::{Garbage, ValueRef};
 
     #[test]
     fn what_a_node_is_still_catching_up_with_is_data_of_other_primaries() {
         let view = after(&single(64), &join(2));
         let expected: Vec<_> = (0..64).map(|id| (id, Some(NodeId(1)))).collect();
         assert_eq!(primaries_of_copies(&view, NodeId(2)), expected);
+    }
+
+    #[test]
+    fn a_copy_that_somebody_holds_is_not_taken_for_own_data_and_raises_no_price() {
+        let ([me, other], view, store) = ([1, 2].map(NodeId), split(64), Store::new(64, 7, 0));
+        let copies = primaries_of_copies(&view, me);
+        let [own, theirs] = [me, other].map(|node| {
+            copies.iter().find(|(_, primary)| *primary == Some(node)).expect("each is the primary of some").0
+        });
+        for (id, bytes) in [(own, 100_000), (theirs, 900_000)] {
+            let keyspace = &mut store.lock(id).keyspace;
+            keyspace.put(
+                keyspace.place(b"key"),
+                ValueRef::string(&vec![0; bytes]),
+                None,
+                &mut Garbage::default(),
+            );
+        }
+        let while_held = |id| {
+            let _held = store.lock(id);
+            Shares::of(&store, &view, me, None)
+        };
+        let part = while_held(theirs).part(me);
+        assert!((0.09..0.11).contains(&part), "{part}");
+        assert_eq!([while_held(theirs).price(other), while_held(own).price(me)], [0.0; 2]);
     }
 
     #[test]

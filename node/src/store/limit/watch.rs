@@ -235,7 +235,7 @@ impl Watch {
         let is_old =
             now.since(self.weighed) >= LOOK || node.limit.shares.load().epoch != node.view_guard().map.epoch;
         if is_old && node.excess(awaited + near).is_some() {
-            let mut shares = Shares::of(node);
+            let mut shares = Shares::of(node.store(), &node.view(), node.id(), node.policy());
             shares.is_stuck =
                 now.since(self.at_ease) > STUCK && node.policy().is_none_or(|policy| policy.is_volatile);
             node.limit.shares.store(Arc::new(shares));
