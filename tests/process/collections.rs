@@ -1,10 +1,11 @@
 //! Large collections are copied to a node that joins, while they are written: nobody waits for long, and the copies are
-//! equal in the end.
+//! equal in the end. Of a sketch that changes, copies are told little.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use korum_protocol::peer::frame::VERSION;
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::Cluster;
 use korum_tests::harness::resp::{Connection, Reply};
@@ -185,4 +186,23 @@ fn a_list_that_is_replaced_again_and_again_keeps_no_other_partition_from_a_joini
         });
     });
     cluster.wait_ready(Duration::from_secs(120));
+}
+
+#[test]
+fn a_copy_is_told_a_few_bytes_of_a_sketch_unless_it_is_of_an_earlier_release() {
+    for version in [VERSION, 26] {
+        let cluster = Cluster::start_with(2, &["--replication", "2", "--peer-version", &version.to_string()]);
+        let primary = cluster.primary_of("sketch");
+        let (mut client, mut copy) = (cluster.client(primary), cluster.cluster_port(1 - primary));
+        let elements: String = (0..1000).map(|number| format!(" {number}")).collect();
+        assert_eq!(client.call(&format!("PFADD sketch{elements}")).expect("PFADD").integer(), Some(1));
+        let before = copy.figure("total_net_repl_input_bytes");
+        for number in 1000..1100 {
+            assert!(client.call(&format!("PFADD sketch {number}")).expect("PFADD").integer().is_some());
+        }
+        let each = (copy.figure("total_net_repl_input_bytes") - before) / 100;
+        assert_eq!(each < 500, version == VERSION, "{each} bytes for an element with version {version}");
+        assert!(copy.call("READONLY").expect("READONLY").is_ok());
+        assert!(copy.call("GET sketch").expect("GET") == client.call("GET sketch").expect("GET"));
+    }
 }

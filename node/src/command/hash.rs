@@ -9,6 +9,7 @@ use super::named::Named;
 use super::scan::{self, Found, reply_head};
 use super::string::float::LongDouble;
 use super::{Call, Stop, reply_item, reply_items, reply_packed, reply_string};
+use crate::store::keyspace::Place;
 use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, ValueRef, integer as text};
 
 mod field_deadline;
@@ -212,15 +213,16 @@ pub fn hdel(call: &mut Call<'_>) {
     });
 }
 
-/// Sets a field, whose deadline stays.
-fn set_kept(call: &mut Call<'_>, field: &[u8], value: &[u8]) -> Result<(), Stop> {
-    let place = call.place(1);
-    let deadline_ms = call.read_collection::<Hash>(place)?.and_then(|hash| hash.deadline(field));
-    call.change(place, Change::Hash(HashChange::Set { field, value: value.into() }));
-    if deadline_ms.is_some() {
-        call.change(place, Change::Hash(HashChange::Deadline { field, deadline_ms }));
+/// Sets a field. `kept`: the deadline that it has, if that is to stay.
+fn set_field(call: &mut Call<'_>, place: Place<'_>, field: &[u8], value: &[u8], kept: Option<u64>) {
+    let value = value.into();
+    if kept.is_some() && call.effects.may_patch {
+        return call.change(place, Change::Hash(HashChange::Update { field, value }));
     }
-    Ok(())
+    call.change(place, Change::Hash(HashChange::Set { field, value }));
+    if kept.is_some() {
+        call.change(place, Change::Hash(HashChange::Deadline { field, deadline_ms: kept }));
+    }
 }
 
 /// `HINCRBY key field increment`
@@ -228,12 +230,14 @@ pub fn hincrby(call: &mut Call<'_>) {
     call.answer(|call| {
         let (place, field) = (call.place(1), call.arg(2));
         let increment = integer(call.arg(3))?;
-        let old = match call.read_collection::<Hash>(place)?.and_then(|hash| hash.get(field)) {
+        let hash = call.read_collection::<Hash>(place)?;
+        let deadline_ms = hash.and_then(|hash| hash.deadline(field));
+        let old = match hash.and_then(|hash| hash.get(field)) {
             None => 0,
             Some(value) => text::parse(&value).ok_or("ERR hash value is not an integer")?,
         };
         let new = old.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
-        set_kept(call, field, itoa::Buffer::new().format(new).as_bytes())?;
+        set_field(call, place, field, itoa::Buffer::new().format(new).as_bytes(), deadline_ms);
         call.notify(Classes::HASH, "hincrby", place);
         call.reply.integer(new);
         Ok(())
@@ -248,13 +252,15 @@ pub fn hincrbyfloat(call: &mut Call<'_>) {
         if increment.is_infinite() {
             return Err("ERR value is NaN or Infinity".into());
         }
-        let old = match call.read_collection::<Hash>(place)?.and_then(|hash| hash.get(field)) {
+        let hash = call.read_collection::<Hash>(place)?;
+        let deadline_ms = hash.and_then(|hash| hash.deadline(field));
+        let old = match hash.and_then(|hash| hash.get(field)) {
             None => LongDouble::ZERO,
             Some(value) => LongDouble::parse(&value).ok_or("ERR hash value is not a float")?,
         };
         let new = old.plus(increment).ok_or("ERR increment would produce NaN or Infinity")?;
         let value = new.to_text();
-        set_kept(call, field, &value)?;
+        set_field(call, place, field, &value, deadline_ms);
         call.notify(Classes::HASH, "hincrbyfloat", place);
         call.reply.bulk(&value);
         Ok(())

@@ -39,6 +39,8 @@ pub struct Bench {
     pub has_put_off: bool,
     /// What effects may refer to.
     pub reach: Reach,
+    /// The replica is not of an earlier release.
+    pub may_patch: bool,
     /// Bytes that it copied into its answer and its effects.
     pub copied: usize,
     /// Bytes of its effects.
@@ -101,6 +103,7 @@ impl Bench {
             puts_off: true,
             has_put_off: false,
             reach: Reach::Nothing,
+            may_patch: true,
             copied: 0,
             told: 0,
             allowance: Allowance::ANY,
@@ -131,7 +134,7 @@ impl Bench {
         let source = Source::of(Bytes::copy_from_slice(&buffer));
         let mut out = Rope::new();
         let mut effects = Effects::new(true);
-        effects.reach = self.reach;
+        (effects.reach, effects.may_patch) = (self.reach, self.may_patch);
         effects.notices.want(Classes::parse("AKEmn"));
         let mut later = None;
         let mut call = Call {

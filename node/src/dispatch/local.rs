@@ -240,6 +240,7 @@ impl Batch {
         self.effects.begin(is_followed, node.clients.tracker.is_wanted());
         self.effects.set_read_only(access == Access::ReadOnly);
         (self.effects.are_lengthy, self.effects.reach) = (may_take_long, reach);
+        self.effects.may_patch = is_write && primary.may_patch();
         self.means.looks.prepare(spec, caller.marks_access);
         let out = match into {
             Into::Out => &mut self.out,

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use korum_protocol::id::{Epoch, Position};
 
 use super::super::message::Body;
-use super::super::primary::Waits;
+use super::super::primary::{Primary, Waits};
 use super::*;
+use crate::replication::copies::PeerCopy;
+use crate::replication::effect::PATCHES_SINCE;
 use crate::replication::outbox::FRAME_BYTES;
 
 fn link() -> Link {
@@ -32,6 +34,20 @@ fn at(lane: Lane, position: u64) -> Place {
 
 fn small(position: u64) -> Acknowledged {
     Acknowledged { small: position, large: 0 }
+}
+
+#[test]
+fn one_copy_of_an_earlier_release_keeps_patches_from_all() {
+    let mut primary = Primary::new(Epoch(1));
+    for (version, may_patch) in [(PATCHES_SINCE, true), (PATCHES_SINCE - 1, false), (VERSION, false)] {
+        let link = Arc::new(link());
+        link.note_version(version);
+        primary
+            .copies
+            .add(PeerCopy::new(link.peer, link.incarnation, true))
+            .goes_live(link, at(Lane::Small, 0));
+        assert_eq!(primary.may_patch(), may_patch);
+    }
 }
 
 #[tokio::test]

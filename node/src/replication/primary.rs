@@ -14,7 +14,7 @@ use korum_protocol::rope::Rope;
 use super::answer::{Compared, Degree, Standing};
 use super::copies::{Copies, PeerCopy, Stage};
 use super::credit::Balance;
-use super::effect::{Effects, REACH_SINCE, Reach};
+use super::effect::{Effects, PATCHES_SINCE, REACH_SINCE, Reach};
 use super::feed::Feed;
 use super::history::History;
 use super::link::{Link, Place};
@@ -234,6 +234,12 @@ impl Primary {
             _ => Reach::Nothing,
         };
         self.copies.iter().filter(|copy| copy.is_fed()).map(reach).min().unwrap_or(Reach::Partition)
+    }
+
+    /// Do all copies that may get the next effects speak [`PATCHES_SINCE`]?
+    #[must_use]
+    pub fn may_patch(&self) -> bool {
+        self.copies.iter().filter_map(PeerCopy::link).all(|link| link.speaks(PATCHES_SINCE))
     }
 
     /// What an answer that saw the present content has to wait for; adds it to `waits`.

@@ -176,6 +176,7 @@ pub fn is_lengthy(keyspace: &Keyspace, message: &Message<&[u8]>) -> bool {
         Effect::Overwrite { key, offset, bytes } => {
             keyspace.edit_bytes(key, |_| offset.saturating_add(bytes.len()))
         }
+        Effect::Splice { key, .. } => keyspace.peek(key, 0).map_or(0, |entry| entry.value().state_bytes()),
         Effect::Carried { from, stays: true, .. } => {
             let value = keyspace.peek(from, 0).map(|entry| entry.value());
             value.map_or(0, |value| value.items() * CLONED_NANOS + value.unshared_bytes())

@@ -100,6 +100,7 @@ impl Keyspace {
             Effect::Served { token, .. } => self.served.note(place.position, token),
             Effect::Append { tail, .. } => self.append(place, tail),
             Effect::Overwrite { offset, bytes, .. } => self.overwrite(place, offset, bytes),
+            Effect::Splice { offset, length, bytes, .. } => self.splice(place, offset, length, bytes),
         }
     }
 
@@ -160,6 +161,19 @@ impl Keyspace {
                 bytes.resize(end, 0);
             }
             bytes[offset..end].copy_from_slice(new);
+        });
+    }
+
+    /// Puts `new` in place of `length` bytes of a string from `offset` on; a missing key is created.
+    /// As a guard, its bytes stay if it lacks that part, or would become longer than strings may be.
+    pub fn splice(&mut self, place: Place<'_>, offset: usize, length: usize, new: &[u8]) {
+        self.edit_string(place, |bytes| {
+            let Some(end) = offset.checked_add(length).filter(|&end| end <= bytes.len()) else { return };
+            let len = bytes.len() - length + new.len();
+            if len <= BULK_BYTES_MAX {
+                make_room(bytes, len);
+                bytes.splice(offset..end, new.iter().copied());
+            }
         });
     }
 

@@ -162,7 +162,7 @@ impl<'a> Change<'a> {
     pub fn brings_member(self) -> bool {
         matches!(
             self,
-            Self::Hash(HashChange::Set { .. })
+            Self::Hash(HashChange::Set { .. } | HashChange::Update { .. })
                 | Self::Set(SetChange::Add { .. })
                 | Self::SortedSet(SortedSetChange::Put { .. })
         )
@@ -212,7 +212,7 @@ impl<'a> Change<'a> {
 
     fn item_mut(&mut self) -> Option<&mut Item<'a>> {
         match self {
-            Self::Hash(HashChange::Set { value: item, .. })
+            Self::Hash(HashChange::Set { value: item, .. } | HashChange::Update { value: item, .. })
             | Self::Set(SetChange::Add { member: item })
             | Self::SortedSet(SortedSetChange::Put { member: item, .. })
             | Self::List(

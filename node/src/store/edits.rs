@@ -28,6 +28,7 @@ impl Edit {
                 0 => HashChange::Delete { field: item },
                 1 => HashChange::Deadline { field: item, deadline_ms: Some((1 << 45) + self.number) },
                 2 => HashChange::Deadline { field: item, deadline_ms: None },
+                3 => HashChange::Update { field: item, value: (&value).into() },
                 _ => HashChange::Set { field: item, value: (&value).into() },
             })),
             Kind::Set => see(&Change::Set(match self.what % 3 {

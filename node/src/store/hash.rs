@@ -90,6 +90,13 @@ pub enum HashChange<'a> {
         /// Its value.
         value: Item<'a>,
     },
+    /// The field has this value now; its deadline stays.
+    Update {
+        /// The field.
+        field: &'a [u8],
+        /// Its value.
+        value: Item<'a>,
+    },
     /// The field is gone.
     Delete {
         /// The field.
@@ -134,6 +141,7 @@ impl Hash {
     pub fn apply(&mut self, change: &HashChange<'_>) {
         match *change {
             HashChange::Set { field, value } => self.set(field, value, false),
+            HashChange::Update { field, value } => self.set_value(field, value, false),
             HashChange::Delete { field } => {
                 self.set_deadline(field, None);
                 self.delete(field);
@@ -160,6 +168,10 @@ impl Hash {
     /// Gives a field a value and no deadline; one that `is_new` is not searched for, and is there twice if it was not new.
     pub fn set(&mut self, field: &[u8], value: Item<'_>, is_new: bool) {
         self.set_deadline(field, None);
+        self.set_value(field, value, is_new);
+    }
+
+    fn set_value(&mut self, field: &[u8], value: Item<'_>, is_new: bool) {
         if let Form::Packed(items) = &mut self.form
             && field.len().max(value.len()) > PACKED_ITEM_BYTES_MAX
         {
@@ -183,7 +195,7 @@ impl Hash {
             None if fits => items.insert(items.len(), words),
             _ => {
                 self.unpack();
-                self.set(field, value, is_new);
+                self.set_value(field, value, is_new);
             }
         }
     }

@@ -113,6 +113,32 @@ fn spelled<'a>((member, score): (Word<'a>, Word<'a>)) -> Pair<'a> {
 }
 
 impl Table {
+    /// Of members that all differ. They keep the order in which they come, and are ranked in one go.
+    fn of_distinct<'a>(pairs: impl Iterator<Item = Pair<'a>>) -> Self {
+        let count = pairs.size_hint().0;
+        let mut table = Self { members: Members::with_room(count), ..Self::default() };
+        let mut order = Vec::with_capacity(count);
+        for row in near::rows(pairs) {
+            table.members.fetch_named(row.iter().map(|(member, _)| member.bytes()));
+            order.extend(
+                row.into_iter()
+                    .map(|(member, score)| Ranked { score, item: table.push(member, score) as u32 }),
+            );
+        }
+        let name = |ranked: &Ranked| table.members.get(ranked.item as usize).map(Scored::name);
+        order.sort_unstable_by(|one, other| {
+            { one.score }.cmp(&{ other.score }).then_with(|| name(one).cmp(&name(other)))
+        });
+        order.into_iter().for_each(|ranked| table.ranks.insert(ranked, |_| true));
+        table
+    }
+
+    /// Adds a member that is new, and has no rank yet; its index.
+    fn push(&mut self, member: Item<'_>, score: Score) -> usize {
+        self.bytes += member.len();
+        self.members.push(Loose::new(&[&score.to_bytes()], member))
+    }
+
     /// Whether an item of the order comes before `score` and `member`.
     #[inline(always)]
     fn is_before(&self, ranked: Ranked, score: Score, member: &[u8]) -> bool {
@@ -148,10 +174,7 @@ impl Table {
                 self.members.overwrite(index, 0, &score.to_bytes());
                 index
             }
-            None => {
-                self.bytes += member.len();
-                self.members.push(Loose::new(&[&score.to_bytes()], item))
-            }
+            None => self.push(item, score),
         };
         let mut ranks = std::mem::take(&mut self.ranks);
         ranks.insert(Ranked { score, item: index as u32 }, |ranked| self.is_before(ranked, score, member));
@@ -203,12 +226,7 @@ impl SortedSet {
         if first.len() > PACKED_MEMBERS_MAX
             || first.iter().any(|(member, _)| member.len() > PACKED_MEMBER_BYTES_MAX)
         {
-            let mut set = Self::table();
-            for row in near::rows(first.into_iter().chain(pairs)) {
-                set.view().fetch(row.iter().map(|(member, _)| member.bytes()));
-                row.into_iter().for_each(|(member, score)| set.keep(member, score, true));
-            }
-            return set;
+            return Self(Form::Table(Box::new(Table::of_distinct(first.into_iter().chain(pairs)))));
         }
         first.sort_unstable_by(|one, other| (one.1, &*one.0).cmp(&(other.1, &*other.0)));
         let mut packed = Packed::default();
@@ -284,9 +302,7 @@ impl SortedSet {
 
     /// Becomes a table, in the same order.
     pub(super) fn unpack(&mut self) {
-        let mut table = Box::<Table>::default();
-        self.view().iter().for_each(|(member, score)| table.put(member, score));
-        self.0 = Form::Table(table);
+        self.0 = Form::Table(Box::new(Table::of_distinct(self.view().iter())));
     }
 
     /// Where its items are, while they are packed.

@@ -30,12 +30,13 @@
 //! | 24 | a node that stops says that its writes are on all holders (the node's `cluster::handed_over`) |
 //! | 25 | a node that forwards stamps its requests (the node's `net::forward::age`), and is told by which map they are answered |
 //! | 26 | the leader asks the others about a node before it gives up what only that has (the node's `cluster::inquiry`) |
+//! | 27 | effects replace a part of a string by one of another length, and the value of a field without its deadline (the node's `replication::effect`) |
 
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = 10;
 
 /// The newest version of frames and of the messages in them: what nodes of this release speak with each other.
-pub const VERSION: u8 = 26;
+pub const VERSION: u8 = 27;
 /// The oldest one that is still spoken, with nodes of earlier releases.
 pub const VERSION_MIN: u8 = 10;
 

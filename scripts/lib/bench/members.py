@@ -26,10 +26,12 @@ class Collection:
         self.size = size
 
     def fill(self, kind):
-        """The commands that make it; `sets` are two with half of their members in common."""
+        """The commands that make it; `sets` and `boards` are two with half of their members in common."""
+        others = [name + "+" * (at % 2) for at, name in enumerate(self.shuffled)]
         if kind == "sets":
-            other = [(name + "+" * (at % 2),) for at, name in enumerate(self.shuffled)]
-            return self.fill("set") + in_parts("SADD", self.other, other)
+            return self.fill("set") + in_parts("SADD", self.other, [(name,) for name in others])
+        if kind == "boards":
+            return self.fill("board") + in_parts("ZADD", self.other, list(enumerate(others)))
         word, item = {"set": ("SADD", lambda at, name: (name,)), "hash": ("HSET", lambda at, name: (name, name)),
                       "board": ("ZADD", lambda at, name: (int(name[7:]), name)), "queue": ("ZADD", lambda at, name: (at, name))}[kind]
         return in_parts(word, self.key, [item(at, name) for at, name in enumerate(self.names)])
@@ -66,6 +68,7 @@ CASES = {
     "ZRANK": ("board", 1, named("ZRANK")),
     "ZRANGE of 100": ("board", 100, lambda one, at, count: ("ZRANGE", one.key, at, at + count - 1)),
     "ZRANGESTORE": ("board", None, lambda one, *_: ("ZRANGESTORE", one.result, one.key, 0, -1)),
+    "ZUNIONSTORE": ("boards", None, lambda one, *_: ("ZUNIONSTORE", one.result, 2, one.key, one.other)),
     "ZREM": ("board", 1, named("ZREM")),
     "ZPOPMIN, board": ("board", 1, lambda one, *_: ("ZPOPMIN", one.key)),
     "ZPOPMIN, queue": ("queue", 1, lambda one, *_: ("ZPOPMIN", one.key)),

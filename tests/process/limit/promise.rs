@@ -103,7 +103,7 @@ fn a_client_of_the_replica_that_tries_again_and_again_finds_room_once_keys_may_g
     for key in &keys {
         assert_eq!(run(&mut client, &format!("EXPIRE {key} 900"), 0).integer(), Some(1));
     }
-    until("its primary is waited for again", Duration::from_secs(30), || {
+    until("its primary is asked for room again", Duration::from_secs(30), || {
         write().error().map_or(Ok(()), |why| Err(why.to_owned()))
     });
 }

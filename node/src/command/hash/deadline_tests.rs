@@ -34,6 +34,29 @@ fn deadlines_of_fields_are_set_read_and_taken_away() {
 }
 
 #[test]
+fn a_deadline_that_stays_is_told_again_only_to_copies_of_an_earlier_release() {
+    for (may_patch, effects) in [(true, 1), (false, 2)] {
+        let mut bench = Bench::new();
+        bench.may_patch = may_patch;
+        bench.words("HSETEX h PX 500 FIELDS 2 a 1 b 1");
+        let long = format!("HSETEX h KEEPTTL FIELDS 1 a {}", "v".repeat(100_000));
+        for write in ["HINCRBY h a 1", "HINCRBYFLOAT h a 0.5", "HSETEX h PX 500 FIELDS 1 a x", &long] {
+            bench.words(write);
+            assert_eq!(bench.count, effects);
+            bench.expect(&[("HPTTL h FIELDS 2 a b", "*2|:500|:500|")]);
+        }
+        bench.expect(&[("HSTRLEN h a", ":100000|"), ("HSETEX h PX 900 FIELDS 2 a y c y", ":1|")]);
+        assert_eq!(bench.count, 4, "a value and a deadline for each");
+        bench.expect(&[
+            ("HSETEX h FIELDS 1 b y", ":1|"),
+            ("HPTTL h FIELDS 3 a b c", "*3|:900|:-1|:900|"),
+            ("HSETEX h PXAT 1 FIELDS 1 a z", ":1|"),
+            ("HMGET h a b c", "*3|$-1|$1|y|$1|y|"),
+        ]);
+    }
+}
+
+#[test]
 fn values_are_read_and_get_other_deadlines() {
     Bench::new().expect(&[
         ("HSET h a 1 b 2", ":2|"),

@@ -87,11 +87,7 @@ pub(super) fn each_field(
 }
 
 /// Whether a field is there, and its deadline.
-pub(super) fn deadline_of(
-    call: &mut Call<'_>,
-    place: Place<'_>,
-    field: &[u8],
-) -> Result<Option<Option<u64>>, Stop> {
+fn deadline_of(call: &mut Call<'_>, place: Place<'_>, field: &[u8]) -> Result<Option<Option<u64>>, Stop> {
     let hash = call.read_collection::<Hash>(place)?;
     // Deadlines are found without a walk through the fields.
     Ok(hash.and_then(|hash| hash.deadline(field).map(Some).or_else(|| hash.get(field).map(|_| None))))

@@ -4,8 +4,9 @@
 //! Not here: deadlines alone (`field_deadline`).
 
 use super::field_deadline::{
-    COUNT_OF_NONE, NO_FIELDS, Step, deadline_of, each_field, fields_at, moment, set_deadline, unit_of,
+    COUNT_OF_NONE, NO_FIELDS, Step, each_field, fields_at, moment, set_deadline, unit_of,
 };
+use super::set_field;
 use crate::command::allowance::AROUND_BYTES;
 use crate::command::args::{integer, is, wrong_number};
 use crate::command::{Call, Stop, reply_item};
@@ -144,11 +145,13 @@ pub fn hsetex(call: &mut Call<'_>) {
         call.room_for_deadlines(options.deadline_ms, pairs().map(|(field, _)| field))?;
         let (mut has_deadline, mut is_deleted) = (false, false);
         for (field, value) in pairs() {
-            let old = deadline_of(call, place, field)?.flatten();
-            call.change(place, Change::Hash(HashChange::Set { field, value: value.into() }));
+            let old = call.read_collection::<Hash>(place)?.and_then(|hash| hash.deadline(field));
             let wanted = if options.keeps_deadlines { old } else { options.deadline_ms };
+            // To move a deadline takes less than to remove one and add another.
+            let kept = old.filter(|_| wanted.is_some() && call.effects.may_patch);
+            set_field(call, place, field, value, kept);
             if wanted.is_some() {
-                match set_deadline(call, place, field, None, wanted) {
+                match set_deadline(call, place, field, kept, wanted) {
                     Step::Deleted => is_deleted = true,
                     Step::Changed | Step::Nothing => has_deadline |= options.deadline_ms.is_some(),
                 }

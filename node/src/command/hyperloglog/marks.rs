@@ -8,7 +8,7 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 /// A walk leaves a mark after so many bytes: walking takes about as long as moving the marks of the longest sketch.
-pub const MARK_BYTES: usize = 48;
+pub const MARK_BYTES: usize = 96;
 /// That one has so many, which take no allocation.
 const MARKS: usize = super::SPARSE_BYTES_MAX.div_ceil(MARK_BYTES).next_power_of_two();
 

@@ -10,13 +10,16 @@ use super::{Call, Stop, WRONG_TYPE};
 use crate::store::keyspace::{Place, seconds};
 use crate::store::{Classes, StringRef, StringValue, Value, ValueRef};
 use marks::Marks;
+use patch::Patch;
 use sketch::{Corrupted, Registers, Run};
 
 pub use sketch::SPARSE_BYTES_MAX;
 
 mod estimate;
 mod marks;
+mod patch;
 mod sketch;
+mod stride;
 #[cfg(test)]
 mod tests;
 
@@ -64,6 +67,27 @@ fn overwrite(call: &mut Call<'_>, place: Place<'_>, offset: usize, bytes: &[u8])
     call.effects.overwrite(place, offset, bytes, call.source);
 }
 
+/// Gives another sketch to a key that is missing, or has one with this deadline. Where the two are much
+/// alike, copies are told only what differs.
+fn replace(call: &mut Call<'_>, place: Place<'_>, new: Vec<u8>, deadline_ms: Option<u64>) {
+    let may_patch = call.effects.may_patch && call.effects.is_recording();
+    let old = may_patch.then(|| call.keyspace.peek(place.key, call.now_ms)).flatten();
+    let patch = old.and_then(|entry| match entry.value() {
+        ValueRef::String(string) => Patch::between(string.text()?, &new),
+        _ => None,
+    });
+    let Some(Patch { has_new_header, offset, length, bytes }) = patch else {
+        return put(call, place, new, deadline_ms);
+    };
+    if has_new_header {
+        overwrite(call, place, 0, &new[..sketch::HEADER_BYTES]);
+    }
+    // Also one that changes nothing: who watches the key is told of any write, as in Redis.
+    call.keyspace.tick(seconds(call.now_ms));
+    call.keyspace.splice(place, offset, length, bytes);
+    call.effects.splice(place, offset, length, bytes);
+}
+
 /// `PFADD key [element …]`
 pub fn pfadd(call: &mut Call<'_>) {
     call.answer(|call| {
@@ -101,7 +125,7 @@ pub fn pfadd(call: &mut Call<'_>) {
                 if changed {
                     let mut bytes = bytes.into_owned();
                     sketch::forget_count(&mut bytes);
-                    put(call, place, bytes, deadline);
+                    replace(call, place, bytes, deadline);
                 }
                 outcome?;
                 changed
@@ -197,7 +221,7 @@ pub fn pfmerge(call: &mut Call<'_>) {
         }
         let mut target = target.into_owned();
         sketch::forget_count(&mut target);
-        put(call, place, target, deadline);
+        replace(call, place, target, deadline);
         call.notify(Classes::STRING, "pfadd", place);
         call.reply.ok();
         Ok(())

@@ -17,6 +17,7 @@ use std::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::marks::{MARK_BYTES, Mark, Marks};
+use super::stride::Stride;
 use crate::command::widely::widely;
 use crate::store::allocator::roomy;
 
@@ -304,10 +305,13 @@ fn unpacked(eight: &Eight) -> [u8; 8] {
 /// Neighbours are counted apart: most are alike, and each would wait for the sum of the one before it.
 fn tally(eights: &[Eight]) -> Histogram {
     let mut apart = [[0; VALUES]; 8];
-    for values in eights.iter().map(unpacked) {
+    for values in eights.iter().filter(|eight| word(eight) != 0).map(unpacked) {
         apart.iter_mut().zip(values).for_each(|(counts, value)| counts[usize::from(value) % VALUES] += 1);
     }
-    std::array::from_fn(|value| apart.iter().map(|counts| counts[value]).sum())
+    let mut histogram: Histogram =
+        std::array::from_fn(|value| apart.iter().map(|counts| counts[value]).sum());
+    histogram[0] += (8 * eights.len()) as u32 - histogram.iter().sum::<u32>();
+    histogram
 }
 
 /// How many registers of a sketch have each value.
@@ -405,16 +409,26 @@ fn raise_sparse(
 /// The run that a register is in, and where that begins.
 fn find(sketch: &[u8], marks: &mut Marks, index: usize) -> Result<(Run, Mark), Corrupted> {
     let mut mark = marks.nearest(index).unwrap_or(Mark { at: HEADER_BYTES, before: HEADER_BYTES, first: 0 });
-    loop {
-        let end = mark.at + MARK_BYTES;
-        while mark.at < end {
-            let run = Run::take(sketch.get(mark.at..).unwrap_or_default()).ok_or(Corrupted)?;
-            if index < mark.first + run.length {
-                return Ok((run, mark));
-            }
-            mark = Mark { at: mark.at + run.bytes, before: mark.at, first: mark.first + run.length };
+    let mut marked = mark.at;
+    while let Some(stride) = sketch.get(mark.at..).and_then(<[u8]>::first_chunk).copied().map(Stride::of)
+        && mark.first + stride.registers <= index
+    {
+        mark = Mark {
+            at: mark.at + stride.bytes,
+            before: mark.at + stride.last,
+            first: mark.first + stride.registers,
+        };
+        if mark.at >= marked + MARK_BYTES {
+            marks.add(mark);
+            marked = mark.at;
         }
-        marks.add(mark);
+    }
+    loop {
+        let run = Run::take(sketch.get(mark.at..).unwrap_or_default()).ok_or(Corrupted)?;
+        if index < mark.first + run.length {
+            return Ok((run, mark));
+        }
+        mark = Mark { at: mark.at + run.bytes, before: mark.at, first: mark.first + run.length };
     }
 }
 

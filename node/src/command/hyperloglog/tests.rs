@@ -54,6 +54,30 @@ fn many_elements_become_dense_and_are_about_right() {
     assert!((4900..5100).contains(&count), "{count}");
 }
 
+#[test]
+fn copies_are_told_what_has_changed_of_a_sketch_unless_they_are_of_an_earlier_release() {
+    for may_patch in [true, false] {
+        let mut bench = Bench::new();
+        bench.may_patch = may_patch;
+        bench.words(&(0..500).fold("PFADD k".into(), |line, number| format!("{line} {number}")));
+        bench.expect(&[("PEXPIRE k 500", ":1|"), ("PFMERGE copy k", "+OK|"), ("PFMERGE dense k", "+OK|")]);
+        bench.words("PFDEBUG TODENSE dense");
+        for (write, reply) in
+            [("PFADD k new", ":1|"), ("PFMERGE copy k", "+OK|"), ("PFMERGE dense k", "+OK|")]
+        {
+            bench.expect(&[(write, reply)]);
+            assert_eq!(bench.told < 50, may_patch, "{write}: {} bytes", bench.told);
+        }
+        let counts = ["k", "copy", "dense"].map(|key| bench.words(&format!("PFCOUNT {key}")));
+        assert_eq!(counts, [(); 3].map(|()| counts[0].clone()));
+        bench.expect(&[("PFADD k newer", ":1|"), ("PTTL k", ":500|")]);
+        assert_ne!(bench.words("PFCOUNT k"), counts[0], "the count that was kept is outdated");
+        bench.words("PFMERGE copy copy");
+        bench.words("PFMERGE copy copy");
+        assert_eq!(bench.count, 1, "who watches it is told of a merge that changes nothing");
+    }
+}
+
 /// As a command of its own does.
 fn raise(sketch: &mut Cow<'_, [u8]>, index: usize, value: u8) -> Result<bool, Corrupted> {
     sketch::raise(sketch, &mut Marks::default(), index, value)

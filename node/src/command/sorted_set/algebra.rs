@@ -260,7 +260,8 @@ fn score(number: f64) -> Score {
 }
 
 fn union<'s>(sources: &[Source<'s>], aggregate: Aggregate) -> Vec<Found<'s>> {
-    let mut found: Members<Vec<(Item<'s>, f64)>> = Members::default();
+    let mut found: Members<Vec<(Item<'s>, f64)>> =
+        Members::with_room(sources.iter().map(Source::len).max().unwrap_or(0));
     for source in sources {
         for (member, number) in source.set.iter() {
             let number = number_or_zero(number * source.weight);

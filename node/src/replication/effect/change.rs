@@ -6,6 +6,7 @@
 //! ```text
 //! change = kind of collection | what | its parts
 //! hash   = 1 field value | 2 field | 3 field deadline | 4 field     set, delete, ends, does not end
+//!        | 5 field value                                update
 //! list   = 1 item | 2 item | 3 count | 4 count          push front, back, pop front, back
 //!        | 5 index item | 6 index item                  set, insert
 //!        | 7 item limit | 8 item limit                  remove equal ones, from the front, from the back
@@ -34,6 +35,7 @@ const HASH_SET: u8 = 1;
 const HASH_DELETE: u8 = 2;
 const HASH_DEADLINE: u8 = 3;
 const HASH_PERSIST: u8 = 4;
+const HASH_UPDATE: u8 = 5;
 const SET_ADD: u8 = 1;
 const SET_REMOVE: u8 = 2;
 const SORTED_SET_PUT: u8 = 1;
@@ -57,8 +59,8 @@ const PICK_INDEX: u8 = 4;
 pub(super) fn put(out: &mut BytesMut, change: &Change<'_>, mut put_item: impl FnMut(&mut BytesMut, &[u8])) {
     out.put_u8(change.kind() as u8);
     match *change {
-        Change::Hash(HashChange::Set { field, value }) => {
-            out.put_u8(HASH_SET);
+        Change::Hash(change @ (HashChange::Set { field, value } | HashChange::Update { field, value })) => {
+            out.put_u8(if matches!(change, HashChange::Set { .. }) { HASH_SET } else { HASH_UPDATE });
             put_bytes(out, field);
             put_item(out, &value);
         }
@@ -174,6 +176,7 @@ fn take_hash<'a>(what: u8, input: &mut &'a [u8]) -> Result<HashChange<'a>, Effec
     let field = take_bytes(input)?;
     match what {
         HASH_SET => Ok(HashChange::Set { field, value: take_bytes(input)?.into() }),
+        HASH_UPDATE => Ok(HashChange::Update { field, value: take_bytes(input)?.into() }),
         HASH_DELETE => Ok(HashChange::Delete { field }),
         HASH_DEADLINE => Ok(HashChange::Deadline { field, deadline_ms: Some(take_varint(input)?) }),
         HASH_PERSIST => Ok(HashChange::Deadline { field, deadline_ms: None }),

@@ -57,6 +57,8 @@ pub struct Effects {
     has_picks: bool,
     /// What they may refer to.
     pub reach: Reach,
+    /// All who get them speak [`PATCHES_SINCE`](super::PATCHES_SINCE).
+    pub may_patch: bool,
     /// What is told to those who listen to events of keys.
     pub notices: Notices,
 }
@@ -85,7 +87,7 @@ impl Effects {
     pub fn begin(&mut self, recording: bool, is_tracked: bool) {
         self.clear();
         (self.recording, self.read_only, self.are_lengthy) = (recording, false, false);
-        self.reach = Reach::Nothing;
+        (self.reach, self.may_patch) = (Reach::Nothing, false);
         self.notices.track(is_tracked);
     }
 
@@ -282,6 +284,11 @@ impl Effects {
             return self.push(Some(place.position), &Effect::Overwrite { key: place.key, offset, bytes });
         }
         self.push_held(place, |out| Effect::encode_part(place.key, Some(offset), source.keep(bytes), out));
+    }
+
+    /// So many bytes of a string have given way to others. Only where it [may patch](Self::may_patch).
+    pub fn splice(&mut self, place: Place<'_>, offset: usize, length: usize, bytes: &[u8]) {
+        self.push(Some(place.position), &Effect::Splice { key: place.key, offset, length, bytes });
     }
 
     /// All keys are gone.

@@ -10,13 +10,15 @@
 //!          | 7 key offset bytes | 8 | 9 key state | 10 key state deadline | 11 key change
 //!          | 12 key node booth number | 13 room | 14 key | 15 key deadline
 //!          | 16 room from until | 17 key other | 18 key other | 19 key picks | 20 key other index | 21 key series
+//!          | 22 key offset length bytes
 //!            set           set until               delete  deadline         persist append
 //!            overwrite            clear  a collection, the same until       a change inside one
 //!            a command that waited was served        clear one database
 //!                                                    has come in parts, the same until
 //!                                        clear a part of one database, in hash order
 //!                                 moved, copied from another key   members are gone  a member of another set
-//! key, bytes = varint length, bytes      deadline, offset, index = varint
+//!            splice
+//! key, bytes = varint length, bytes      deadline, offset, length, index = varint
 //! value    = 1 zigzag varint | 2 bytes | 3 bytes                        integer, string, raw string
 //! state: see `state`      change, picks: see `change`      series: see `series`
 //! ```
@@ -69,9 +71,12 @@ const COPIED: u8 = 18;
 const REMOVED: u8 = 19;
 const LENT: u8 = 20;
 const SERIES: u8 = 21;
+const SPLICE: u8 = 22;
 
 /// The first version of the peer protocol that knows all effects with a [`Reach`].
 pub(super) const REACH_SINCE: u8 = 18;
+/// The first one that knows [`Effect::Splice`] and [`HashChange::Update`](crate::store::HashChange::Update).
+pub const PATCHES_SINCE: u8 = 27;
 
 /// What effects may refer to, since all who get them have it and understand them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -192,6 +197,17 @@ pub enum Effect<'a> {
         /// The part.
         bytes: &'a [u8],
     },
+    /// A part of a string has given way to other bytes; what stood behind it follows those.
+    Splice {
+        /// The key.
+        key: &'a [u8],
+        /// Where the part began, bytes.
+        offset: usize,
+        /// How long it was, bytes.
+        length: usize,
+        /// What stands there now.
+        bytes: &'a [u8],
+    },
     /// A command of another node's client that waited for a key was served with what was done before.
     Served {
         /// The key.
@@ -310,6 +326,11 @@ impl<'a> Effect<'a> {
                 put_varint(out, offset as u64);
                 put_bytes(out, bytes);
             }
+            Self::Splice { key, offset, length, bytes } => {
+                put_key(out, SPLICE, key);
+                [offset, length].into_iter().for_each(|number| put_varint(out, number as u64));
+                put_bytes(out, bytes);
+            }
             Self::Served { key, token } => {
                 put_key(out, SERVED, key);
                 [token.node, token.booth, token.number]
@@ -370,7 +391,7 @@ impl<'a> Effect<'a> {
             let until = HashPosition::new(take_varint(input)?);
             return Ok(Self::ClearPart { room, range: HashRange { from, until } });
         }
-        if !(SET..=SERIES).contains(&kind) {
+        if !(SET..=SPLICE).contains(&kind) {
             return Err(EffectError::UnknownEffect(kind));
         }
         let key = take_bytes(input)?;
@@ -396,6 +417,10 @@ impl<'a> Effect<'a> {
             REMOVED => Self::Removed { key, picks: change::take_picks(input)? },
             SERIES => Self::Series { key, series: Series::take(input)? },
             LENT => Self::Lent { key, from: take_bytes(input)?, index: take_length(input)? },
+            SPLICE => {
+                let (offset, length) = (take_length(input)?, take_length(input)?);
+                Self::Splice { key, offset, length, bytes: take_bytes(input)? }
+            }
             SERVED => {
                 let (node, booth) = (take_varint(input)?, take_varint(input)?);
                 Self::Served { key, token: Token { node, booth, number: take_varint(input)? } }
@@ -434,6 +459,7 @@ impl<'a> Effect<'a> {
             | Self::Deadline { key, .. }
             | Self::Append { key, .. }
             | Self::Served { key, .. }
+            | Self::Splice { key, .. }
             | Self::Overwrite { key, .. } => Some(key),
             Self::Clear | Self::ClearRoom { .. } | Self::ClearPart { .. } => None,
         }

@@ -61,6 +61,8 @@ pub fn effects<'a>(key: &'a [u8], bytes: &'a [u8], number: i64, deadline: Option
         removed(Pick::Index(index)),
         Effect::Lent { key, from: bytes, index },
         Effect::Series { key, series: Series::take(&mut &STEPS[..]).unwrap() },
+        Effect::Splice { key, offset: index, length: index / 2, bytes },
+        Effect::Change { key, change: Change::Hash(HashChange::Update { field: key, value: bytes.into() }) },
     ]
 }
 

@@ -133,6 +133,7 @@ impl Leaving {
 
     fn follow_hash(&mut self, hash: HashRef<'_>, change: HashChange<'_>, sent: usize) {
         let (HashChange::Set { field, .. }
+        | HashChange::Update { field, .. }
         | HashChange::Delete { field }
         | HashChange::Deadline { field, .. }) = change;
         if hash.index_of(field).is_none_or(|index| index >= sent) {

@@ -67,6 +67,7 @@ enum Write {
     Deadline(u32, Option<u64>),
     Append(u32, Vec<u8>),
     Overwrite(u32, u8, Vec<u8>),
+    Splice(u32, usize, usize, Vec<u8>),
     /// A field of a hash; an empty value deletes it.
     Field(u32, u8, Vec<u8>),
     /// An entry of a stream with this ms, or without a value, what is older is gone.
@@ -97,6 +98,9 @@ impl Write {
                 each(Effect::Deadline { key: &roomy(*number), deadline_ms: deadline(ms) });
             }
             Self::Append(number, tail) => drop(each(Effect::Append { key: &roomy(*number), tail })),
+            &Self::Splice(number, offset, length, ref bytes) => {
+                each(Effect::Splice { key: &roomy(number), offset, length, bytes });
+            }
             Self::Overwrite(number, offset, bytes) => {
                 each(Effect::Overwrite { key: &roomy(*number), offset: usize::from(*offset), bytes });
             }
@@ -148,6 +152,7 @@ fn write() -> impl Strategy<Value = Write> {
         3 => (number.clone(), any::<Option<u64>>()).prop_map(|(n, d)| Write::Deadline(n, d)),
         2 => (number.clone(), bytes()).prop_map(|(n, b)| Write::Append(n, b)),
         2 => (number.clone(), any::<u8>(), bytes()).prop_map(|(n, o, b)| Write::Overwrite(n, o, b)),
+        2 => (number.clone(), 0..9_usize, 0..9_usize, bytes()).prop_map(|(n, o, l, b)| Write::Splice(n, o, l, b)),
         4 => (number.clone(), any::<u8>(), bytes()).prop_map(|(n, f, v)| Write::Field(n, f, v)),
         4 => (number.clone(), any::<u8>(), bytes()).prop_map(|(n, ms, v)| Write::Entry(n, ms, v)),
         2 => number.clone().prop_map(Write::Fill),
@@ -192,6 +197,11 @@ fn model_apply(model: &mut Content, effect: Effect<'_>) {
         Effect::Overwrite { key, offset, bytes: new } => edit(model, key, &|bytes| {
             bytes.resize(bytes.len().max(offset + new.len()), 0);
             bytes[offset..offset + new.len()].copy_from_slice(new);
+        }),
+        Effect::Splice { key, offset, length, bytes: new } => edit(model, key, &|bytes| {
+            if let Some(tail) = bytes.get(offset + length..) {
+                *bytes = [&bytes[..offset], new, tail].concat();
+            }
         }),
         Effect::Removed { .. } | Effect::Lent { .. } => unreachable!("a model has no order to pick by"),
         Effect::Served { .. } | Effect::Parted { .. } => {}
