@@ -182,7 +182,7 @@ impl Hash {
             Form::Packed(items) | Form::Flat(items) => items,
             Form::Table(table) => return table.set(field, value),
         };
-        let index = if is_new { None } else { items.as_ref().position(field, 2) };
+        let index = if is_new { None } else { items.as_ref().position::<2>(field) };
         let fields = items.len() / 2 + usize::from(index.is_none());
         let words = [field, &value].map(Word::from);
         let bytes = || match index.and_then(|index| items.get(2 * index + 1)) {
@@ -208,7 +208,7 @@ impl Hash {
     }
 
     fn delete(&mut self, field: &[u8]) {
-        let index = |items: &Packed| items.as_ref().position(field, 2);
+        let index = |items: &Packed| items.as_ref().position::<2>(field);
         match &mut self.form {
             Form::Packed(items) if let Some(index) = index(items) => items.remove(2 * index, 2),
             Form::Flat(items) if let Some(index) = index(items) => items.swap_remove(index, 2),

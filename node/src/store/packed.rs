@@ -131,37 +131,53 @@ impl<'a> PackedRef<'a> {
 
     /// The number of the group that begins with an item, of groups of so many.
     #[must_use]
-    pub fn position(self, item: &[u8], group: usize) -> Option<usize> {
-        self.behind(item.into(), group).map(|rest| (self.len() - rest.len - 1) / group)
+    pub fn position<const GROUP: usize>(self, item: &[u8]) -> Option<usize> {
+        self.behind::<GROUP>(item.into()).map(|rest| (self.len() - rest.len - 1) / GROUP)
     }
 
     /// The second of the pair that begins with an item.
     #[must_use]
     pub fn partner(self, item: &[u8]) -> Option<Word<'a>> {
-        self.behind(item.into(), 2)?.next()
+        self.behind::<2>(item.into())?.next()
     }
 
     /// The items behind this one, which begins a group of so many.
     #[inline(always)]
-    fn behind(self, word: Word<'_>, group: usize) -> Option<Items<'a>> {
-        let head = word.head();
+    fn behind<const GROUP: usize>(self, word: Word<'_>) -> Option<Items<'a>> {
         // Most are short texts, which are compared where they stand.
         match word {
-            Word::Text(text) if head < word::LONG => self
-                .behind_first(group, |found| found[0] == head && are_equal(&found[1..][..text.len()], text)),
-            _ => self.behind_first(group, |found| found[0] == head && Word::read(found) == word),
+            Word::Text(text) if text.len() < word::LONG.into() => {
+                self.behind_first::<GROUP>(word, |found| are_equal(&found[1..][..text.len()], text))
+            }
+            _ => self.behind_first::<GROUP>(word, |found| Word::read(found) == word),
         }
     }
 
+    /// `is_it` is asked of those that begin as `like` does, and are as long.
     #[inline(always)]
-    fn behind_first(self, group: usize, is_it: impl Fn(&[u8]) -> bool) -> Option<Items<'a>> {
-        let mut items = self.iter();
-        while !is_it(&self.bytes[items.next_place()?]) {
-            for _ in 1..group {
+    fn behind_first<const GROUP: usize>(
+        self,
+        like: Word<'_>,
+        is_it: impl Fn(&[u8]) -> bool,
+    ) -> Option<Items<'a>> {
+        let (head, bytes, mut items) = (like.head(), like.packed_bytes(), self.iter());
+        loop {
+            let found = self.bytes.get(items.front..items.front + bytes)?;
+            if found[0] == head
+                && (head != word::LONG || word::measure(head, || [found[1], found[2]]) == bytes)
+            {
+                // By a length that is known already: among names of one length no step waits for the one before it.
+                (items.front, items.len) = (items.front + bytes, items.len - 1);
+                if is_it(found) {
+                    return Some(items);
+                }
+            } else {
+                items.next_place()?;
+            }
+            for _ in 1..GROUP {
                 items.next_place();
             }
         }
-        Some(items)
     }
 
     /// An owned copy.
@@ -473,7 +489,7 @@ mod tests {
                 prop_assert!(packed.iter().rev().map(Item::from).eq(model.iter().rev().map(Item::from)));
                 for (at, item) in model.iter().enumerate() {
                     prop_assert_eq!(packed.get(at).map(Item::from), Some(item.into()));
-                    prop_assert_eq!(packed.as_ref().position(item, 1), model.iter().position(|it| it == item));
+                    prop_assert_eq!(packed.as_ref().position::<1>(item), model.iter().position(|it| it == item));
                 }
                 prop_assert_eq!(packed.get(model.len()), None);
                 prop_assert_eq!(packed.bytes(), model.iter().map(|item| Word::from(&item[..]).packed_bytes()).sum::<usize>());

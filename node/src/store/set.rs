@@ -208,7 +208,7 @@ impl Set {
             }
         }
         if let Form::Packed(packed) = &mut self.0 {
-            if !is_new && packed.as_ref().position(member, 1).is_some() {
+            if !is_new && packed.as_ref().position::<1>(member).is_some() {
                 return;
             }
             if fits_packed(packed.len(), member) {
@@ -217,7 +217,7 @@ impl Set {
             self.0 = Form::Flat(std::mem::take(packed));
         }
         if let Form::Flat(items) = &mut self.0 {
-            if !is_new && items.as_ref().position(member, 1).is_some() {
+            if !is_new && items.as_ref().position::<1>(member).is_some() {
                 return;
             }
             if fits_flat(items.len() + 1, items.bytes() + member.len()) {
@@ -231,7 +231,7 @@ impl Set {
     }
 
     fn remove(&mut self, member: &[u8]) {
-        let index = |items: &Packed| items.as_ref().position(member, 1);
+        let index = |items: &Packed| items.as_ref().position::<1>(member);
         match &mut self.0 {
             Form::Integers(integers) => {
                 if let Some(number) = integer::parse(member) {

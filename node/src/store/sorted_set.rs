@@ -254,7 +254,7 @@ impl SortedSet {
     pub fn keep(&mut self, item: Item<'_>, score: Score, is_new: bool) {
         let member = item.bytes();
         if let Form::Packed(packed) = &mut self.0 {
-            let place = if is_new { None } else { packed.as_ref().position(member, 2) };
+            let place = if is_new { None } else { packed.as_ref().position::<2>(member) };
             if place.is_some()
                 || packed.len() < 2 * PACKED_MEMBERS_MAX && member.len() <= PACKED_MEMBER_BYTES_MAX
             {
@@ -281,7 +281,7 @@ impl SortedSet {
     fn remove(&mut self, member: &[u8]) {
         match &mut self.0 {
             Form::Packed(packed) => {
-                if let Some(place) = packed.as_ref().position(member, 2) {
+                if let Some(place) = packed.as_ref().position::<2>(member) {
                     packed.remove(2 * place, 2);
                 }
             }

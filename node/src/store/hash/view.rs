@@ -200,7 +200,7 @@ impl<'a> HashRef<'a> {
     #[must_use]
     pub fn index_of(self, field: &[u8]) -> Option<usize> {
         match self.form {
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.position(field, 2),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.position::<2>(field),
             FormRef::Table(table) => table.fields.find(field),
         }
     }

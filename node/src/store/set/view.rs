@@ -122,7 +122,7 @@ impl<'a> SetRef<'a> {
             FormRef::Integers(integers) => {
                 integer::parse(member).is_some_and(|number| integers.contains(number))
             }
-            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.position(member, 1).is_some(),
+            FormRef::Packed(packed) | FormRef::Flat(packed) => packed.position::<1>(member).is_some(),
             FormRef::Table(table) => table.members.find(member).is_some(),
         }
     }
@@ -175,7 +175,7 @@ impl<'a> SetRef<'a> {
     pub fn index_of(self, member: &[u8]) -> Option<usize> {
         match self.0 {
             FormRef::Integers(_) | FormRef::Packed(_) => None,
-            FormRef::Flat(items) => items.position(member, 1),
+            FormRef::Flat(items) => items.position::<1>(member),
             FormRef::Table(table) => table.members.find(member),
         }
     }

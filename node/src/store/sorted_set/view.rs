@@ -100,7 +100,7 @@ impl<'a> SortedSetRef<'a> {
     #[must_use]
     pub fn rank(self, member: &[u8]) -> Option<usize> {
         match self.0 {
-            FormRef::Packed(packed) => packed.position(member, 2),
+            FormRef::Packed(packed) => packed.position::<2>(member),
             FormRef::Table(table) => {
                 let (index, score) = table.find(member)?;
                 table.ranks.rank_of(table.approach(index, score, member)?)
