@@ -7,6 +7,7 @@
 //! taken out is at most a block, and the row of blocks, which has a pointer for each.
 
 use std::collections::VecDeque;
+use std::iter::Peekable;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -36,6 +37,16 @@ pub struct Blocks {
     bytes: usize,
     /// What the blocks hold on the heap, bytes.
     heap: usize,
+}
+
+/// Takes strings into a block, as long as it has room for them.
+pub(super) fn fill<'a>(block: &mut Packed, strings: &mut Peekable<impl Iterator<Item = &'a [u8]>>) {
+    while let Some(word) = strings.peek().map(|&string| Word::from(string))
+        && block.bytes() + word.packed_bytes() <= BLOCK_BYTES
+    {
+        block.push(word);
+        strings.next();
+    }
 }
 
 impl From<Packed> for Blocks {
@@ -142,6 +153,15 @@ impl Blocks {
         self.put_block(block + 1, new);
         // What was taken apart may now have room for the item, or for its other neighbours.
         (block..block + 3).rev().for_each(|block| self.tidy(block));
+    }
+
+    /// Takes strings into its last block, as long as that has room for them.
+    pub(super) fn fill_last<'a>(&mut self, strings: &mut Peekable<impl Iterator<Item = &'a [u8]>>) {
+        if let Some(last) = self.row.len().checked_sub(1)
+            && strings.peek().is_some_and(|&next| self.has_room(last, next.into()))
+        {
+            self.edit(last, |items| fill(&mut items.packed, strings));
+        }
     }
 
     /// Puts another item in the place of the one with this index, if there is one.

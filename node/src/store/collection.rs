@@ -4,6 +4,8 @@
 //! Not here: each of them (`hash` and its neighbours), the bytes of effects (`replication::effect`).
 //! Next: a new kind is a variant of [`Kind`], [`Change`], `Value` and `ValueRef`; the compiler asks for the rest.
 
+use super::allocator::roomy;
+use super::blocks::BLOCK_BYTES;
 use super::entry::Draft;
 use super::garbage::Garbage;
 use super::hash::{Hash, HashChange};
@@ -250,6 +252,21 @@ impl Value {
             // An empty stream stays: its last id must not be given out again.
             ValueRef::Stream(_) | ValueRef::String(_) => false,
         }
+    }
+
+    /// An empty collection, when `fill` has put items of about so many packed bytes into it. Its buffer does not grow a
+    /// step at a time meanwhile, and ends with no more room than if it had.
+    #[must_use]
+    pub fn filled(mut self, bytes: usize, fill: impl FnOnce(&mut Self)) -> Self {
+        if let Some(buffer) = workbench::buffer_of(&mut self) {
+            // No more, since that of a list becomes its first block.
+            buffer.reserve_exact(roomy(bytes.min(BLOCK_BYTES)));
+        }
+        fill(&mut self);
+        if let Some(buffer) = workbench::buffer_of(&mut self) {
+            buffer.shrink_to(roomy(buffer.len()));
+        }
+        self
     }
 }
 

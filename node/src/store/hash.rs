@@ -118,10 +118,15 @@ impl Default for Form {
 }
 
 impl Hash {
-    /// An empty one that is kept so, as long as what comes into it allows.
+    /// An empty one that is kept so, as long as what comes into it allows; that will be so many fields.
     #[must_use]
-    pub fn in_form(form: u8) -> Self {
-        if form == 0 { Self::default() } else { Self::table() }
+    pub fn in_form(form: u8, fields: usize) -> Self {
+        let form = match form {
+            0 => Form::default(),
+            _ if fits_flat(fields, 0) => Form::Flat(Packed::default()),
+            _ => Form::Table(Box::new(Table { fields: Members::with_room(fields), bytes: 0 })),
+        };
+        Self { form, deadlines: None }
     }
 
     /// Hides the fields whose deadline lies before `now_ms`, and no other.
@@ -154,7 +159,8 @@ impl Hash {
         }
     }
 
-    fn set_deadline(&mut self, field: &[u8], deadline_ms: Option<u64>) {
+    /// Gives a field that is there a deadline, Unix ms, or none.
+    pub fn set_deadline(&mut self, field: &[u8], deadline_ms: Option<u64>) {
         if deadline_ms.is_none() && self.deadlines.is_none() {
             return;
         }

@@ -5,12 +5,14 @@
 
 use std::ops::Range;
 
+use super::allocator::roomy;
 use super::block::BlockRef;
-use super::blocks::{BLOCK_BYTES, Blocks};
+use super::blocks::{BLOCK_BYTES, Blocks, fill};
 use super::collection::Collection;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::packed::{Packed, PackedRef, Word, text_bytes};
+use super::source::Source;
 use super::value::ValueRef;
 use super::workbench;
 
@@ -259,6 +261,18 @@ impl List {
         }
     }
 
+    /// Adds strings behind its items, a block at a time. Long ones that `source` allows to keep are not copied.
+    pub fn extend<'a>(&mut self, strings: impl Iterator<Item = &'a [u8]>, source: &Source) {
+        let mut strings = strings.peekable();
+        while let Some(string) = strings.next() {
+            source.as_item(string, |item| self.insert(usize::MAX, item));
+            match &mut self.0 {
+                Form::Packed(packed) => fill(packed, &mut strings),
+                Form::Blocks(blocks) => blocks.fill_last(&mut strings),
+            }
+        }
+    }
+
     fn insert(&mut self, index: usize, item: Item<'_>) {
         let word = Word::from(&*item);
         match &mut self.0 {
@@ -282,7 +296,9 @@ impl List {
     /// The blocks, which it becomes if it is packed.
     fn blocks_mut(&mut self) -> &mut Blocks {
         if let Form::Packed(packed) = &mut self.0 {
-            workbench::keep_buffer(packed.buffer_mut());
+            let buffer = packed.buffer_mut();
+            workbench::keep_buffer(buffer);
+            buffer.shrink_to(roomy(buffer.len()));
             self.0 = Form::Blocks(Box::new(Blocks::from(std::mem::take(packed))));
         }
         match &mut self.0 {

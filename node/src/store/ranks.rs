@@ -68,6 +68,18 @@ pub struct Guess {
 }
 
 impl Ranks {
+    /// Of items that are in order. Blocks and chunks are full, as if they had come one by one.
+    #[must_use]
+    pub fn of(items: &[Ranked]) -> Self {
+        let room = items.len().next_power_of_two().min(BLOCK_ITEMS_MAX);
+        let chunk = |items: &[Ranked]| {
+            let blocks = items.chunks(BLOCK_ITEMS_MAX).map(|items| Block::of(items, room)).collect();
+            Arc::new(Chunk { len: items.len(), blocks })
+        };
+        let chunks = items.chunks(CHUNK_BLOCKS_MAX * BLOCK_ITEMS_MAX).map(chunk).collect();
+        Self { chunks, blocks: items.len().div_ceil(BLOCK_ITEMS_MAX) }
+    }
+
     /// What it holds on the heap, bytes.
     #[must_use]
     pub fn heap_bytes(&self) -> usize {
@@ -213,8 +225,7 @@ impl Ranks {
         // Most come behind all others, as with scores that are times.
         let spot = self.behind_all(&mut is_before).or_else(|| self.find(is_before));
         let Some(Spot { chunk: at, block, offset }) = spot else {
-            let blocks = vec![Block::of(&[item], 1)];
-            *self = Self { chunks: vec![Arc::new(Chunk { len: 1, blocks })], blocks: 1 };
+            *self = Self::of(&[item]);
             return;
         };
         let chunk = Arc::make_mut(&mut self.chunks[at]);

@@ -60,9 +60,13 @@ impl Layout for Member {
 }
 
 impl Table {
+    fn with_room(members: usize) -> Self {
+        Self { members: Members::with_room(members), bytes: 0 }
+    }
+
     /// Of members that all differ.
     fn of_distinct(members: &[StringRef<'_>]) -> Self {
-        let mut table = Self { members: Members::with_room(members.len()), bytes: 0 };
+        let mut table = Self::with_room(members.len());
         for row in members.chunks(AT_ONCE) {
             table.members.fetch_named(row.iter().filter_map(|member| member.text()));
             row.iter().for_each(|member| table.add(member.spelled(&mut itoa::Buffer::new()).into(), true));
@@ -132,13 +136,14 @@ impl Collection for Set {
 }
 
 impl Set {
-    /// An empty one that is kept so, as long as its members allow.
+    /// An empty one that is kept so, as long as its members allow; it will get so many.
     #[must_use]
-    pub fn in_form(form: u8) -> Self {
+    pub fn in_form(form: u8, members: usize) -> Self {
         match form {
             0 => Self::default(),
             1 => Self(Form::Packed(Packed::default())),
-            _ => Self::table(),
+            _ if fits_flat(members, 0) => Self::table(),
+            _ => Self(Form::Table(Box::new(Table::with_room(members)))),
         }
     }
 

@@ -1,18 +1,22 @@
 //! Tells of most names that they have not come before.
 //!
-//! For: building a packed collection of items from another node, without searching it for each. Pure.
+//! For: building a packed collection of items from another node or a payload, without searching it for each. Pure.
+
+use std::ops::BitOr;
 
 use ahash::RandomState;
 
-/// Of the 512 fields that a packed hash may have, one in sixteen is searched for then.
-const BITS: usize = 4096;
+/// Of the 512 fields that a packed hash may have, one or two are searched for then.
+const WORDS: usize = 128;
+/// Bits of a name, all in one word.
+const NAME_BITS: u32 = 3;
 /// Longer names are not worth their hash: a collection that has one is a table, or has few.
 const NAME_BYTES_MAX: usize = 64;
 /// Fixed: who chooses names that meet gains no more than the searches that were spared.
 const HASHER: RandomState = RandomState::with_seeds(1, 2, 3, 4);
 
-/// A bit for each name that has come.
-pub struct Sieve([u64; BITS / u64::BITS as usize]);
+/// Some bits for each name that has come: a Bloom filter.
+pub struct Sieve([u64; WORDS]);
 
 impl Sieve {
     /// For a collection that `is_empty`; of any other it can tell nothing.
@@ -27,8 +31,26 @@ impl Sieve {
         if name.len() > NAME_BYTES_MAX {
             return false;
         }
-        let place = HASHER.hash_one(name) as usize % BITS;
-        let (word, bit) = (&mut self.0[place / u64::BITS as usize], 1 << (place % u64::BITS as usize));
-        std::mem::replace(word, *word | bit) & bit == 0
+        let hash = HASHER.hash_one(name);
+        let bit = |byte| 1_u64 << ((hash >> (byte * u8::BITS)) % u64::from(u64::BITS));
+        let (word, bits) = (&mut self.0[hash as usize % WORDS], (1..=NAME_BITS).map(bit).fold(0, u64::bitor));
+        std::mem::replace(word, *word | bits) & bits != bits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_knows_each_name_again_and_takes_few_for_others() {
+        let mut mistaken = 0;
+        for stem in 0..20 {
+            let names = || (0..512).map(|number| format!("field:{stem}:{number}"));
+            let mut sieve = Sieve::new(true);
+            mistaken += names().filter(|name| !sieve.is_new(name.as_bytes())).count();
+            assert!(names().all(|name| !sieve.is_new(name.as_bytes())));
+        }
+        assert!(mistaken < 20 * 4, "{mistaken}");
     }
 }

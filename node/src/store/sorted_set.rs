@@ -113,24 +113,28 @@ fn spelled<'a>((member, score): (Word<'a>, Word<'a>)) -> Pair<'a> {
 }
 
 impl Table {
-    /// Of members that all differ. They keep the order in which they come, and are ranked in one go.
-    fn of_distinct<'a>(pairs: impl Iterator<Item = Pair<'a>>) -> Self {
-        let count = pairs.size_hint().0;
+    /// Of about so many members, which keep the order in which they come, and are ranked in one go. Of a name that comes
+    /// again the last score counts; none is searched for if they `are_distinct`.
+    fn of<'a>(pairs: impl Iterator<Item = Pair<'a>>, count: usize, are_distinct: bool) -> Self {
         let mut table = Self { members: Members::with_room(count), ..Self::default() };
         let mut order = Vec::with_capacity(count);
         for row in near::rows(pairs) {
             table.members.fetch_named(row.iter().map(|(member, _)| member.bytes()));
-            order.extend(
-                row.into_iter()
-                    .map(|(member, score)| Ranked { score, item: table.push(member, score) as u32 }),
-            );
+            for (member, score) in row {
+                match (!are_distinct).then(|| table.members.find(&member)).flatten() {
+                    None => order.push(Ranked { score, item: table.push(member, score) as u32 }),
+                    Some(index) => {
+                        table.members.overwrite(index, 0, &score.to_bytes());
+                        order[index].score = score;
+                    }
+                }
+            }
         }
         let name = |ranked: &Ranked| table.members.get(ranked.item as usize).map(Scored::name);
         order.sort_unstable_by(|one, other| {
             { one.score }.cmp(&{ other.score }).then_with(|| name(one).cmp(&name(other)))
         });
-        order.into_iter().for_each(|ranked| table.ranks.insert(ranked, |_| true));
-        table
+        Self { ranks: Ranks::of(&order), ..table }
     }
 
     /// Adds a member that is new, and has no rank yet; its index.
@@ -213,6 +217,11 @@ impl SortedSet {
         if form == 0 { Self::default() } else { Self::table() }
     }
 
+    /// A table as it would be if these members, about so many, had been put into it one after the other.
+    pub fn table_of<'a>(pairs: impl Iterator<Item = Pair<'a>>, count: usize) -> Self {
+        Self(Form::Table(Box::new(Table::of(pairs, count, false))))
+    }
+
     /// An empty one that never was packed.
     #[must_use]
     pub fn table() -> Self {
@@ -226,7 +235,8 @@ impl SortedSet {
         if first.len() > PACKED_MEMBERS_MAX
             || first.iter().any(|(member, _)| member.len() > PACKED_MEMBER_BYTES_MAX)
         {
-            return Self(Form::Table(Box::new(Table::of_distinct(first.into_iter().chain(pairs)))));
+            let count = first.len() + pairs.size_hint().0;
+            return Self(Form::Table(Box::new(Table::of(first.into_iter().chain(pairs), count, true))));
         }
         first.sort_unstable_by(|one, other| (one.1, &*one.0).cmp(&(other.1, &*other.0)));
         let mut packed = Packed::default();
@@ -302,7 +312,7 @@ impl SortedSet {
 
     /// Becomes a table, in the same order.
     pub(super) fn unpack(&mut self) {
-        self.0 = Form::Table(Box::new(Table::of_distinct(self.view().iter())));
+        self.0 = Form::Table(Box::new(Table::of(self.view().iter(), self.view().len(), true)));
     }
 
     /// Where its items are, while they are packed.

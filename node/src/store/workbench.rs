@@ -121,7 +121,8 @@ fn boxed<T: Default>(content: impl Into<T>, spare: &mut Option<Box<T>>) -> Box<T
     boxed
 }
 
-fn buffer_of(value: &mut Value) -> Option<&mut Vec<u8>> {
+/// The one buffer in which a value has all its bytes, if it has.
+pub(super) fn buffer_of(value: &mut Value) -> Option<&mut Vec<u8>> {
     match value {
         Value::String(StringValue::Raw(bytes)) => Some(bytes),
         Value::Hash(hash) => hash.buffer_mut(),

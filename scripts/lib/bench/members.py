@@ -27,7 +27,7 @@ class Collection:
 
     def fill(self, kind):
         """The commands that make it; `sets` and `boards` are two with half of their members in common."""
-        others = [name + "+" * (at % 2) for at, name in enumerate(self.shuffled)]
+        others = (name + "+" * (at % 2) for at, name in enumerate(self.shuffled))
         if kind == "sets":
             return self.fill("set") + in_parts("SADD", self.other, [(name,) for name in others])
         if kind == "boards":

@@ -10,6 +10,7 @@ const VALUE_INTEGER: u8 = 1;
 const VALUE_STRING: u8 = 2;
 const VALUE_RAW_STRING: u8 = 3;
 
+#[inline]
 pub(super) fn put_varint(out: &mut BytesMut, mut number: u64) {
     while number >= 0x80 {
         out.put_u8(number as u8 | 0x80);
@@ -18,6 +19,7 @@ pub(super) fn put_varint(out: &mut BytesMut, mut number: u64) {
     out.put_u8(number as u8);
 }
 
+#[inline]
 pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.put_slice(bytes);
@@ -58,7 +60,15 @@ pub(super) fn take_byte(input: &mut &[u8]) -> Result<u8, EffectError> {
     Ok(byte)
 }
 
+#[inline]
 pub(super) fn take_varint(input: &mut &[u8]) -> Result<u64, EffectError> {
+    match **input {
+        [..0x80, ..] => take_byte(input).map(u64::from),
+        _ => take_long_varint(input),
+    }
+}
+
+fn take_long_varint(input: &mut &[u8]) -> Result<u64, EffectError> {
     let mut number = 0u64;
     for shift in (0..64).step_by(7) {
         let byte = take_byte(input)?;
@@ -74,10 +84,12 @@ pub(super) fn take_varint(input: &mut &[u8]) -> Result<u64, EffectError> {
     Err(EffectError::TooLarge)
 }
 
+#[inline]
 pub(super) fn take_length(input: &mut &[u8]) -> Result<usize, EffectError> {
     usize::try_from(take_varint(input)?).map_err(|_| EffectError::TooLarge)
 }
 
+#[inline]
 pub(super) fn take_bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], EffectError> {
     let len = take_length(input)?;
     let (bytes, rest) = input.split_at_checked(len).ok_or(EffectError::Truncated)?;

@@ -20,9 +20,7 @@ use bytes::{BufMut, BytesMut};
 use super::EffectError;
 use super::codec::{put_bytes, put_varint, take_byte, take_bytes, take_length, take_varint};
 use crate::store::sieve::Sieve;
-use crate::store::{
-    Hash, HashChange, Item, Kind, ListChange, Score, Set, SortedSet, Source, Stream, Value, ValueRef,
-};
+use crate::store::{Hash, Item, Kind, Score, Set, SortedSet, Source, Stream, StringRef, Value, ValueRef};
 
 /// A collection's state, still as bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,9 +38,12 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
         ValueRef::Hash(hash) => {
             let deadlines = hash.deadlines();
             head(out, Kind::Hash, hash.form(), 2 * hash.total() + usize::from(deadlines.is_some()));
-            for (field, value) in hash.all() {
-                put_bytes(out, &field);
-                put_bytes(out, &value);
+            match hash.packed() {
+                Some(items) => items.iter().for_each(|item| put_string(out, item.into())),
+                None => hash.all().for_each(|(field, value)| {
+                    put_bytes(out, &field);
+                    put_bytes(out, &value);
+                }),
             }
             if let Some(deadlines) = deadlines {
                 put_bytes(out, &put_deadlines(deadlines));
@@ -50,7 +51,9 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
         }
         ValueRef::List(list) => {
             head(out, Kind::List, 0, list.len());
-            list.iter().for_each(|item| put_bytes(out, &item));
+            for block in list.blocks_of(0..list.len()) {
+                block.words().for_each(|item| put_string(out, item.into()));
+            }
         }
         ValueRef::Stream(stream) => {
             head(out, Kind::Stream, 0, stream.parts_len());
@@ -62,16 +65,21 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
         }
         ValueRef::Set(set) => {
             head(out, Kind::Set, set.form(), set.len());
-            set.iter().for_each(|member| put_bytes(out, &Item::from(member)));
+            set.iter().for_each(|member| put_string(out, member));
         }
         ValueRef::SortedSet(set) => {
             head(out, Kind::SortedSet, set.form(), 2 * set.len());
-            for (member, score) in set.iter() {
+            set.iter().for_each(|(member, score)| {
                 put_bytes(out, &member);
                 put_bytes(out, &score.to_bytes());
-            }
+            });
         }
     }
+}
+
+#[inline(always)]
+fn put_string(out: &mut BytesMut, string: StringRef<'_>) {
+    put_bytes(out, string.spelled(&mut itoa::Buffer::new()));
 }
 
 /// The deadlines of fields, in the order of the fields.
@@ -115,7 +123,7 @@ impl<'a> State<'a> {
         match self.kind {
             Kind::Hash => {
                 let fields = self.count / 2;
-                let mut deadlines = self.items().skip(2 * fields).map(take_deadlines);
+                let mut deadlines = self.items().skip(2 * fields).take(self.count % 2).map(take_deadlines);
                 fields > 0 && deadlines.all(|found| found.is_some_and(|all| all.len() == fields))
             }
             Kind::List => self.count > 0,
@@ -134,6 +142,12 @@ impl<'a> State<'a> {
     fn items(&self) -> impl Iterator<Item = &'a [u8]> {
         let mut rest = self.items;
         std::iter::from_fn(move || take_bytes(&mut rest).ok())
+    }
+
+    /// Those of a sorted set.
+    fn scored(&self) -> impl Iterator<Item = (&'a [u8], Score)> {
+        let mut items = self.items();
+        std::iter::from_fn(move || Some((items.next()?, Score::from_bytes(items.next()?)?)))
     }
 
     /// The long items that a collection keeps as they are.
@@ -157,15 +171,21 @@ impl<'a> State<'a> {
     /// The collection. Long items that `source` allows to keep are not copied.
     #[must_use]
     pub fn to_value(&self, source: &Source) -> Value {
-        let mut value = match self.kind {
-            Kind::Hash => Value::Hash(Box::new(Hash::in_form(self.form))),
-            Kind::Set => Value::Set(Box::new(Set::in_form(self.form))),
+        let empty = match self.kind {
+            Kind::Hash => Value::Hash(Box::new(Hash::in_form(self.form, self.count / 2))),
+            Kind::Set => Value::Set(Box::new(Set::in_form(self.form, self.count))),
+            Kind::SortedSet if self.form != 0 && self.long_items().next().is_none() => {
+                let pairs = self.scored().map(|(member, score)| (member.into(), score));
+                return Value::SortedSet(Box::new(SortedSet::table_of(pairs, self.count / 2)));
+            }
             Kind::SortedSet => Value::SortedSet(Box::new(SortedSet::in_form(self.form))),
             Kind::List | Kind::Stream => self.kind.empty(),
         };
-        // A stream that is none stays empty.
-        let _ = self.append_to(&mut value, source);
-        value
+        // A packed item has its length at both ends.
+        empty.filled(self.items.len() + self.count, |value| {
+            // A stream that is none stays empty.
+            let _ = self.append_to(value, source);
+        })
     }
 
     /// Adds its items behind those of a collection of the same kind; whether they fit there.
@@ -181,14 +201,13 @@ impl<'a> State<'a> {
                 let deadlines = items.next().and_then(take_deadlines).unwrap_or_default();
                 for (deadline_ms, field) in deadlines.into_iter().zip(self.items().step_by(2)) {
                     if deadline_ms.is_some() {
-                        hash.apply(&HashChange::Deadline { field, deadline_ms });
+                        hash.set_deadline(field, deadline_ms);
                     }
                 }
                 true
             }
             (Kind::List, Value::List(list)) => {
-                items
-                    .for_each(|item| source.as_item(item, |item| list.apply(&ListChange::PushBack { item })));
+                list.extend(items, source);
                 true
             }
             (Kind::Stream, Value::Stream(stream)) => stream.append_parts(items, source),
@@ -197,8 +216,7 @@ impl<'a> State<'a> {
                 true
             }
             (Kind::SortedSet, Value::SortedSet(set)) => {
-                while let Some((member, score)) = items.next().zip(items.next()) {
-                    let score = Score::from_bytes(score).unwrap_or_default();
+                for (member, score) in self.scored() {
                     source.as_item(member, |item| set.keep(item, score, names.is_new(member)));
                 }
                 true
@@ -218,173 +236,4 @@ fn take_deadlines(mut part: &[u8]) -> Option<Vec<Option<u64>>> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::store::xstream::{Fields, StreamChange, StreamId};
-    use crate::store::{List, SetChange, SortedSetChange};
-    use proptest::prelude::*;
-
-    fn read_back(value: &Value) -> Value {
-        let mut out = BytesMut::new();
-        put(&mut out, value.as_ref());
-        let mut input = &out[..];
-        let state = State::take(&mut input).expect("it was just written");
-        assert!(input.is_empty());
-        for len in 0..out.len() {
-            assert!(State::take(&mut &out[..len]).is_err(), "a part is not a state");
-        }
-        let mut again = BytesMut::new();
-        state.put(&mut again);
-        assert_eq!(again, out);
-        state.to_value(&Source::none())
-    }
-
-    proptest! {
-        #[test]
-        fn a_hash_reads_back(
-            pairs in proptest::collection::hash_map(any::<Vec<u8>>(), any::<(Vec<u8>, Option<u64>)>(), 1..50),
-        ) {
-            let mut hash = Hash::default();
-            for (field, (value, deadline)) in &pairs {
-                hash.apply(&HashChange::Set { field, value: value.into() });
-                let deadline_ms = deadline.filter(|deadline| *deadline < u64::MAX);
-                hash.apply(&HashChange::Deadline { field, deadline_ms });
-            }
-            let value = Value::Hash(Box::new(hash));
-            prop_assert_eq!(read_back(&value), value);
-        }
-
-        #[test]
-        fn a_list_reads_back(items in proptest::collection::vec(any::<Vec<u8>>(), 1..50)) {
-            let mut list = List::default();
-            items.iter().for_each(|item| list.apply(&ListChange::PushBack { item: item.into() }));
-            let value = Value::List(Box::new(list));
-            prop_assert_eq!(read_back(&value), value);
-        }
-
-        #[test]
-        fn a_set_reads_back(members in proptest::collection::btree_set(any::<Vec<u8>>(), 1..30)) {
-            let mut set = Set::default();
-            members.iter().for_each(|member| set.add(member));
-            let value = Value::Set(Box::new(set));
-            prop_assert_eq!(read_back(&value), value);
-        }
-
-        #[test]
-        fn a_stream_reads_back(
-            values in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..99), 0..250), group: Vec<u8>,
-        ) {
-            let mut stream = Stream::default();
-            for (number, value) in values.iter().enumerate() {
-                let bytes = Fields::encode([&group[..], value].into_iter());
-                let fields = Fields::from_bytes(&bytes).expect("one pair");
-                stream.apply(&StreamChange::Add { id: StreamId::new(number as u64, 7), fields });
-            }
-            let (last_id, group, consumer) = (stream.last_id(), &group[..], &group[..]);
-            stream.apply(&StreamChange::SetGroup { group, last_id, entries_read: None });
-            stream.apply(&StreamChange::See { group, consumer, now_ms: 3, is_active: true });
-            let value = Value::Stream(Box::new(stream));
-            prop_assert_eq!(read_back(&value), value);
-        }
-
-        #[test]
-        fn a_sorted_set_reads_back(pairs in proptest::collection::hash_map(any::<Vec<u8>>(), any::<f64>(), 1..30)) {
-            let mut set = SortedSet::default();
-            for (member, score) in &pairs {
-                set.put(member, Score::new(*score).unwrap_or_default());
-            }
-            let value = Value::SortedSet(Box::new(set));
-            prop_assert_eq!(read_back(&value), value);
-        }
-
-        #[test]
-        fn any_bytes_are_a_state_or_an_error(bytes: Vec<u8>) {
-            for kind in Kind::ALL {
-                let input = [&[kind as u8][..], &bytes].concat();
-                if let Ok(state) = State::take(&mut &input[..]) {
-                    let _ = state.to_value(&Source::none());
-                }
-            }
-        }
-    }
-
-    /// The value and a copy made of its state change in the same way; then the bytes must be the same.
-    fn assert_stay_equal(mut value: Value, change: impl Fn(&mut Value)) {
-        let mut copy = read_back(&value);
-        let bytes = [&mut value, &mut copy].map(|value| {
-            change(value);
-            let mut bytes = BytesMut::new();
-            put(&mut bytes, value.as_ref());
-            bytes
-        });
-        assert_eq!(bytes[0], bytes[1]);
-    }
-
-    #[test]
-    fn what_has_shrunk_keeps_the_order_of_its_form() {
-        let mut set = Set::default();
-        ["3", "two"].iter().for_each(|member| set.add(member.as_bytes()));
-        set.apply(&SetChange::Remove { member: b"two".into() });
-        assert_stay_equal(Value::Set(Box::new(set)), |value| {
-            let Value::Set(set) = value else { unreachable!() };
-            set.add(b"1");
-        });
-        let names: Vec<String> = (0..600).map(|number| format!("m{number}")).collect();
-        let (mut set, mut hash, mut sorted) = (Set::default(), Hash::default(), SortedSet::default());
-        for member in names.iter().map(String::as_bytes) {
-            set.add(member);
-            hash.apply(&HashChange::Set { field: member, value: member.into() });
-            sorted.put(member, Score::default());
-        }
-        for member in names[..590].iter().map(String::as_bytes) {
-            set.apply(&SetChange::Remove { member: member.into() });
-            hash.apply(&HashChange::Delete { field: member });
-            sorted.apply(&SortedSetChange::Remove { member: member.into() });
-        }
-        let values =
-            [Value::Set(Box::new(set)), Value::Hash(Box::new(hash)), Value::SortedSet(Box::new(sorted))];
-        for value in values {
-            assert_stay_equal(value, |value| {
-                let member = names[592].as_bytes();
-                match value {
-                    Value::Set(set) => set.apply(&SetChange::Remove { member: member.into() }),
-                    Value::Hash(hash) => hash.apply(&HashChange::Delete { field: member }),
-                    Value::SortedSet(set) => set.apply(&SortedSetChange::Remove { member: member.into() }),
-                    _ => unreachable!(),
-                }
-            });
-        }
-    }
-
-    #[test]
-    fn a_name_that_comes_twice_is_there_once() {
-        let score = &Score::ONE.to_bytes()[..];
-        for (kind, item) in
-            [(Kind::Hash, &[b"a", score][..]), (Kind::Set, &[b"a"]), (Kind::SortedSet, &[b"a", score])]
-        {
-            let [once, twice] = [1, 2].map(|times| {
-                let mut bytes = BytesMut::new();
-                head(&mut bytes, kind, 0, times * item.len());
-                item.repeat(times).iter().for_each(|part| put_bytes(&mut bytes, part));
-                let state = State::take(&mut &bytes[..]).expect("a state");
-                let (mut value, mut out) = (state.to_value(&Source::none()), BytesMut::new());
-                assert!(times == 1 || state.append_to(&mut value, &Source::none()));
-                put(&mut out, value.as_ref());
-                out
-            });
-            assert_eq!(once, twice, "{kind:?}");
-        }
-    }
-
-    #[test]
-    fn a_score_is_a_number() {
-        for (score, is_one) in [(f64::INFINITY, true), (-0.0, true), (f64::NAN, false)] {
-            let mut bytes = BytesMut::new();
-            head(&mut bytes, Kind::SortedSet, 0, 2);
-            put_bytes(&mut bytes, b"m");
-            put_bytes(&mut bytes, &score.to_le_bytes());
-            assert_eq!(State::take(&mut &bytes[..]).is_ok(), is_one);
-        }
-        assert!(State::take(&mut &b"\x03\x02\x01m\x07seven..."[..]).is_err());
-    }
-}
+mod tests;

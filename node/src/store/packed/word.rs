@@ -121,6 +121,23 @@ impl<'a> Word<'a> {
         }
     }
 
+    /// Writes it behind others.
+    #[inline]
+    pub(super) fn append_to(self, bytes: &mut Vec<u8>) {
+        match self {
+            Self::Text(text) if text.len() < LONG.into() => {
+                bytes.push(self.head());
+                bytes.extend_from_slice(text);
+                bytes.push(self.head());
+            }
+            _ => {
+                let end = bytes.len();
+                bytes.resize(end + self.packed_bytes(), 0);
+                self.write(&mut bytes[end..]);
+            }
+        }
+    }
+
     /// The one that has exactly these bytes.
     #[inline(always)]
     pub(super) fn read(bytes: &'a [u8]) -> Self {

@@ -149,3 +149,19 @@ fn what_keeps_its_numbers_stays_shared_with_a_clone() {
     assert!(ranks.upwards(0).eq((0..count - 1).chain([u32::MAX])) && clone.upwards(0).eq(0..count));
     assert!(Arc::ptr_eq(&ranks.chunks[0], &clone.chunks[0]));
 }
+
+#[test]
+fn those_made_at_once_grow_and_shrink_as_others_do() {
+    for len in [1, 3, BLOCK_ITEMS_MAX, BLOCK_ITEMS_MAX + 1, CHUNK_BLOCKS_MAX * BLOCK_ITEMS_MAX + 1] {
+        let mut model: BTreeSet<u32> = (0..len as u32).map(|item| 2 * item).collect();
+        let mut ranks = Ranks::of(&Vec::from_iter(model.iter().copied().map(ranked)));
+        compare(&ranks, &model).unwrap();
+        for item in (1..600).step_by(2) {
+            ranks.insert(ranked(item), |other| other.item < item);
+            model.insert(item);
+        }
+        remove(&mut ranks, 0);
+        model.remove(&0);
+        compare(&ranks, &model).unwrap();
+    }
+}

@@ -16,9 +16,10 @@ use korum_protocol::rdb::{payload, string};
 use korum_protocol::resp::ReplyWriter;
 use korum_protocol::rope::HELD_BYTES_MIN;
 
+use crate::store::sieve::Sieve;
 use crate::store::{
-    Collection, Hash, HashChange, HashRef, List, ListChange, Score, Set, SetChange, SortedSet,
-    SortedSetChange, StringRef, StringValue, Value, ValueRef,
+    Collection, Hash, HashRef, List, ListChange, Score, Set, SortedSet, StringRef, StringValue, Value,
+    ValueRef,
 };
 use string::write_length;
 
@@ -142,39 +143,38 @@ fn list(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
 }
 
 fn set(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
-    let mut set = Set::default();
+    let (mut set, mut names) = (Set::default(), Sieve::new(true));
     each(form, input, |item| {
         let Item::Member(member) = item else { return false };
-        let is_new = !set.view().contains(member);
-        set.apply(&SetChange::Add { member: member.into() });
-        is_new
+        let before = set.view().len();
+        set.keep(member.into(), names.is_new(member));
+        set.view().len() > before
     })?;
     Ok(Value::Set(Box::new(set)))
 }
 
 fn sorted_set(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
-    let mut set = SortedSet::default();
+    let (mut set, mut names) = (SortedSet::default(), Sieve::new(true));
     each(form, input, |item| {
         let Item::Scored { member, score } = item else { return false };
-        let Some(score) = Score::new(score).filter(|_| set.view().score(member).is_none()) else {
-            return false;
-        };
-        set.apply(&SortedSetChange::Put { member: member.into(), score });
-        true
+        let Some(score) = Score::new(score) else { return false };
+        let before = set.view().len();
+        set.keep(member.into(), score, names.is_new(member));
+        set.view().len() > before
     })?;
     Ok(Value::SortedSet(Box::new(set)))
 }
 
 fn hash(form: Form, input: &mut &[u8]) -> Result<Value, RdbError> {
-    let mut hash = Hash::default();
+    let (mut hash, mut names) = (Hash::default(), Sieve::new(true));
     each(form, input, |item| {
         let Item::Field { field, value, deadline_ms } = item else { return false };
-        let is_new = hash.view().get(field).is_none();
-        hash.apply(&HashChange::Set { field, value: value.into() });
+        let before = hash.view().total();
+        hash.set(field, value.into(), names.is_new(field));
         if deadline_ms.is_some() {
-            hash.apply(&HashChange::Deadline { field, deadline_ms });
+            hash.set_deadline(field, deadline_ms);
         }
-        is_new
+        hash.view().total() > before
     })?;
     Ok(Value::Hash(Box::new(hash)))
 }

@@ -10,6 +10,7 @@ use korum_protocol::resp::ProtocolVersion;
 use korum_protocol::rope::Rope;
 
 use super::*;
+use crate::store::HashChange;
 use proptest::prelude::*;
 
 const PAYLOADS: &str = include_str!("payloads_redis_7_0.txt");
