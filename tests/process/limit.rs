@@ -4,7 +4,7 @@
 //! writes that copy them; `leeway`, with those that make them; `promise`, where a replica has less room for them than its primary; `joining`, where a new
 //! node has less room than its share takes; `fairness`, where no write is the cause;
 //! `uses`, where another node goes on evicting; `crowd`, with very many connections; `gaps`, with what is left of many values;
-//! `start`, with more saved data than fits.
+//! `answers`, with many long ones at once; `start`, with more saved data than fits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,6 +14,7 @@ use korum_tests::harness::cluster::{Cluster, resident_bytes};
 use korum_tests::harness::resp::{Connection, Reply};
 use korum_tests::harness::{alone, wait};
 
+mod answers;
 mod brim;
 mod copies;
 mod crowd;

@@ -17,9 +17,13 @@ use crate::store::{Collection, ValueRef};
 pub(super) const ITEMS_MIN: usize = 4096;
 /// The same, bytes that are copied.
 const BYTES_MIN: usize = 1 << 20;
+/// What an answer has of each item beside its bytes, about.
+const ITEM_BYTES: usize = 16;
 
 /// An answer that is still to be written.
 pub struct Later {
+    /// About what it will take while it is written, bytes.
+    pub bytes: usize,
     version: ProtocolVersion,
     write: Box<dyn FnOnce(&mut ReplyWriter<'_>) + Send>,
 }
@@ -31,12 +35,13 @@ impl fmt::Debug for Later {
 }
 
 impl Later {
-    /// What `write` will answer in this protocol.
+    /// What `write` will answer in this protocol, with about so many bytes.
     pub(super) fn of(
         version: ProtocolVersion,
+        bytes: usize,
         write: impl FnOnce(&mut ReplyWriter<'_>) + Send + 'static,
     ) -> Self {
-        Self { version, write: Box::new(write) }
+        Self { bytes, version, write: Box::new(write) }
     }
 
     /// Writes it.
@@ -71,10 +76,14 @@ impl<'a> Call<'a> {
         items >= ITEMS_MIN && self.later.is_some()
     }
 
-    /// Has the answer written later, if that is possible.
-    pub(super) fn put_off(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>) + Send + 'static) {
+    /// Has the answer written later, if that is possible; about so many bytes are needed for that.
+    pub(super) fn put_off(
+        &mut self,
+        bytes: usize,
+        write: impl FnOnce(&mut ReplyWriter<'_>) + Send + 'static,
+    ) {
         match &mut self.later {
-            Some(later) => **later = Some(Later::of(self.reply.version(), write)),
+            Some(later) => **later = Some(Later::of(self.reply.version(), bytes, write)),
             None => write(&mut self.reply),
         }
     }
@@ -98,13 +107,15 @@ impl<C: Collection + Send + 'static> Reading<'_, '_, C> {
         share: impl FnOnce(C::Ref<'_>) -> Option<C>,
         write: impl FnOnce(Option<C::Ref<'_>>, &mut ReplyWriter<'_>) + Send + 'static,
     ) {
-        let is_much = items >= ITEMS_MIN
-            || self.value.is_some_and(|value| items * value.copied_bytes_each() >= BYTES_MIN);
+        let each = self.value.map_or(0, ValueRef::copied_bytes_each);
+        let is_much = items >= ITEMS_MIN || items * each >= BYTES_MIN;
         let shared = self.found.filter(|_| is_much && self.later.is_some()).and_then(share);
         match (self.later, shared) {
             (Some(later), Some(shared)) => {
-                *later =
-                    Some(Later::of(self.reply.version(), move |reply| write(Some(shared.view()), reply)));
+                let bytes = items.saturating_mul(each + ITEM_BYTES);
+                *later = Some(Later::of(self.reply.version(), bytes, move |reply| {
+                    write(Some(shared.view()), reply)
+                }));
             }
             _ => write(self.found, self.reply),
         }

@@ -2,7 +2,7 @@
 //!
 //! For: knowing by its arguments and the size of its keys that a command would hold its thread for milliseconds, alone or
 //! with those before it.
-//! Not here: its memory (`memory`), running it on another (`dispatch::turn`), answers that are written without the lock (`later`).
+//! Not here: how many `items` it is about, its `memory`, running it on another (`dispatch::turn`), answers that are written without the lock (`later`).
 //!
 //! A command that is wrongly taken for lengthy waits for another thread, and ends its pipeline's batch: some tens of
 //! microseconds. Times are nanoseconds, as measured in collections of a million items, to within a factor of two.
@@ -17,16 +17,18 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::args::is;
 use super::growth::end_of;
-use super::operand::Operation;
+use super::key::sort;
+use super::operand::{Operation, SOON_QUESTIONS};
 use super::repeats::repeated_bytes;
 use super::unit::Unit;
-use super::{Names, bitmap, geo, list, sorted_set, stream};
+use super::{Names, bitmap, list, stream};
 use crate::replication::effect::Reach;
 use crate::script::digest::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::hash::PACKED_FIELDS_MAX;
 use crate::store::{Collection, Keyspace, LARGE_VALUE_BYTES, List, Source, Stream, ValueRef, integer};
 
+mod items;
 mod memory;
 mod walks;
 
@@ -274,8 +276,11 @@ impl Prospect<'_> {
                 let may_be_long = args.len() < LENGTHY_ITEMS && self.may_answer_much(args.len());
                 args.len() * ITEM + if may_be_long { self.answered_bytes() } else { 0 }
             }
-            Cost::Sets(operation, each) => operation.effort(operands(each)),
-            Cost::Bits => self.sum(|_, value| bitmap::bytes_of(self.spec.id, args, value.state_bytes())),
+            Cost::Sets(operation, each) => match operation.effort(operands(each)) {
+                LENGTHY_BYTES.. if self.counts_to_a_near_limit() => SOON_QUESTIONS * each,
+                all => all,
+            },
+            Cost::Bits => self.sum(|_, value| bitmap::bytes_of(self.spec.id, args, value)),
             Cost::Items(_)
                 if args.len() == 2 && matches!(self.spec.id, CommandId::LPop | CommandId::RPop) =>
             {
@@ -292,7 +297,12 @@ impl Prospect<'_> {
             Cost::Sorting => {
                 let gets = args.iter().filter(|word| is(word, "get")).count();
                 let unseen = gets * self.keyspace.table_bytes().min(PARTITION_BYTES_MIN);
-                self.sum(|_, value| whole(value, ITEM)).saturating_mul(gets.max(1)).max(unseen)
+                let sorted = |value: ValueRef<'_>| match sort::page_of(args, value) {
+                    // All of it is shared for that.
+                    Some(items) => value.items() + items * (ITEM + value.copied_bytes_each()),
+                    None => whole(value, ITEM),
+                };
+                self.sum(|_, value| sorted(value)).saturating_mul(gets.max(1)).max(unseen)
             }
             Cost::Payload if args[3].len() >= LENGTHY_BYTES => LENGTHY_BYTES,
             Cost::Payload => payload::size(&args[3]).map_or(0, |size| size.strings * ITEM + size.bytes),
@@ -323,6 +333,11 @@ impl Prospect<'_> {
                     + self.keyspace.edit_bytes(self.names.at(args, 1), |len| end_of(self.spec.id, args, len))
             }
             Cost::Pattern if args.get(3) == Some(b"LARGE") => self.keyspace.table_bytes(),
+            // Keys of other databases are passed over.
+            Cost::Pattern if args.get(3) == Some(b"RANDOM") => {
+                let wanted = self.keyspace.count(self.names.room()).keys;
+                self.keyspace.len().checked_div(wanted).map_or(0, |passed| passed * 2 * COMPARED)
+            }
             Cost::Pattern => {
                 let tried =
                     args.iter().filter_map(|word| Some(word.len() - memchr::memchr(b'*', word)?)).max();
@@ -377,6 +392,10 @@ impl Prospect<'_> {
         }
         let may_answer_much = self.may_answer_much(unit.count());
         unit.foresee(self.names, |spec, args, names| {
+            // To tell takes time too.
+            if sum >= LENGTHY_BYTES {
+                return;
+            }
             let part = Prospect { spec, args, names, ..*self };
             let nanos = part.time_nested().as_nanos().try_into().unwrap_or(usize::MAX);
             sum =
@@ -419,44 +438,6 @@ impl Prospect<'_> {
         };
         let count = self.args.get(at).and_then(integer::parse).and_then(|count| usize::try_from(count).ok());
         at + 1..(at + 1).saturating_add(count.unwrap_or(0)).min(self.args.len())
-    }
-
-    /// How many items it takes, or answers with, of the value of the key at an argument.
-    fn items(&self, at: usize, value: ValueRef<'_>) -> usize {
-        use CommandId::*;
-        let (id, args) = (self.spec.id, self.args);
-        let number = |at: usize| args.get(at).and_then(integer::parse);
-        let option =
-            |name| (at + 1..args.len()).rfind(|&at| is(&args[at], name)).and_then(|at| number(at + 1));
-        let count =
-            |count: Option<i64>, default| count.map_or(default, |count| count.unsigned_abs() as usize);
-        match (id, value) {
-            // While fields have ended and are not removed yet, all are looked at.
-            (HRandField, ValueRef::Hash(hash))
-                if hash.next_deadline().is_some_and(|due| due < self.now_ms) =>
-            {
-                count(number(2), 1).max(hash.total())
-            }
-            // One may come again and again.
-            (SRandMember | HRandField | ZRandMember, _) if number(2) < Some(0) => count(number(2), 1),
-            (SRandMember | HRandField | ZRandMember | SPop | LPop | RPop | ZPopMin | ZPopMax, _) => {
-                count(number(2), 1).min(value.items())
-            }
-            (LMPop | BlMPop | ZMPop | BzMPop | HScan | SScan | ZScan | XAutoClaim, _) => {
-                count(option("count"), 1).min(value.items())
-            }
-            (BzPopMin | BzPopMax, _) => 1,
-            (LRange, _) => {
-                number(2).zip(number(3)).map_or(0, |(start, stop)| list::range(start, stop, value.items()).1)
-            }
-            (ZRangeStore, _) if at == 1 => 0,
-            (_, ValueRef::SortedSet(set)) if self.spec.group == Group::Geo => {
-                geo::places_of(id, args, at, set)
-            }
-            (_, ValueRef::SortedSet(set)) => sorted_set::range::members_of(id, args, set),
-            (_, ValueRef::Stream(stream)) => stream::entries_of(id, args, at, stream),
-            _ => 0,
-        }
     }
 
     fn keys(&self) -> impl Iterator<Item = usize> {

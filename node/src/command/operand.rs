@@ -15,6 +15,10 @@ use crate::store::{Item, SetRef, SortedSetRef, Value, ValueRef, near};
 const GATHERED_TIMES: usize = 4;
 /// To gather a packed set takes as long as so many searches through it.
 const GATHERED_SEARCHES: usize = 24;
+/// What a member of a result takes beside its bytes, while that is found and in the answer.
+const RESULT_MEMBER_BYTES: usize = 48;
+/// So many are asked to see whether an intersection ends soon: about as long as it takes to hand it to another thread.
+pub(super) const SOON_QUESTIONS: usize = 256;
 
 /// The value of one of the keys; members of a plain set have the score 1.
 #[derive(Clone, Copy)]
@@ -47,6 +51,14 @@ impl<'s> Operand<'s> {
             Self::None => 0,
             Self::Plain(set) => set.len(),
             Self::Sorted(set) => set.len(),
+        }
+    }
+
+    fn text_bytes(self) -> usize {
+        match self {
+            Self::None => 0,
+            Self::Plain(set) => set.text_bytes(),
+            Self::Sorted(set) => set.text_bytes(),
         }
     }
 
@@ -113,6 +125,25 @@ impl Operation {
             Self::Difference => sizes.map(|size| size.min(first)).fold(first, usize::saturating_add),
         }
     }
+
+    /// About the most that it takes to find the result of these sets, and to answer with it, bytes.
+    pub(super) fn answer_bytes<'s>(self, sets: impl Iterator<Item = Operand<'s>>) -> usize {
+        let mut sizes = sets.map(|set| set.text_bytes() + RESULT_MEMBER_BYTES * set.len());
+        match self {
+            Self::Union => sizes.reduce(usize::saturating_add),
+            Self::Intersection => sizes.min(),
+            Self::Difference => sizes.next(),
+        }
+        .unwrap_or(0)
+    }
+}
+
+/// Have these sets so many members in common among the first few of the smallest, with which an intersection begins?
+pub(super) fn meet_soon(sets: &[Operand<'_>], count: usize) -> bool {
+    let first = sets.iter().min_by_key(|set| set.len()).into_iter().flat_map(|set| set.iter());
+    let tried = first.take(SOON_QUESTIONS / sets.len().max(1)).take_while(|(member, _)| !member.is_long());
+    let mut common = tried.filter(|(member, _)| sets.iter().all(|set| set.score(member).is_some()));
+    count.checked_sub(1).is_some_and(|before| common.nth(before).is_some())
 }
 
 /// The sets that a difference takes away. Small ones are gathered into one and large ones are asked, so that all

@@ -168,7 +168,7 @@ pub fn lists(spec: &CommandSpec) -> bool {
 #[must_use]
 pub fn long_list(spec: &CommandSpec, args: Args<'_>, hub: &Hub, version: ProtocolVersion) -> Option<Later> {
     let is_long = lists(spec) && args.len() <= 3 && hub.len(topic_of(spec.id)) >= ITEMS_MIN;
-    is_long.then(|| Later::of(version, listing(spec, args, hub)))
+    is_long.then(|| Later::of(version, 0, listing(spec, args, hub)))
 }
 
 /// What lists the channels as they are now, whenever it is called.

@@ -26,6 +26,7 @@ use crate::executor::{Effort, blocking};
 use crate::net::herald;
 use crate::node::Node;
 use crate::store::Source;
+use crate::store::limit::Answering;
 
 /// Longest pause before a batch looks again whether its tasks can run: changes wake it at once, this
 /// only bounds what a missed one costs.
@@ -36,6 +37,8 @@ const LOOK_SOON: Duration = Duration::from_millis(1);
 /// For this part of its time a batch waits for credit (`replication::credit`). Those who wait have no order, and a replica
 /// that is above its limit for a moment is better than a write that fails.
 const CREDIT_PART: u32 = 3;
+/// For this part of the time that is left a long answer waits for its turn: it has to be written and sent too.
+const ANSWER_PART: u32 = 3;
 
 impl Batch {
     /// Waits for everything that the batch's replies depend on. `input` holds its requests. Gives the deadline, which
@@ -167,7 +170,7 @@ impl Batch {
             self.kept.pop();
             self.means.source = Source::none();
         }
-        self.write_later(node).await;
+        self.write_later(node, deadline).await;
         deadline
     }
 
@@ -194,12 +197,19 @@ impl Batch {
         }
     }
 
-    /// Has the replies written that take long, one after the other, where nobody waits for that.
-    pub(super) async fn write_later(&mut self, node: &Node) {
+    /// Has the replies written that take long, one after the other, where nobody waits for that. Under a memory limit
+    /// each may have to wait for its turn, for a part of the time until `deadline`.
+    pub(super) async fn write_later(&mut self, node: &Node, deadline: Tick) {
         for (task, later) in std::mem::take(&mut self.later) {
+            let patience = deadline.since(node.clock().now()) / ANSWER_PART;
+            // Boxed, or each connection would hold its room.
+            let turn = Box::pin(Answering::begin(node, later.bytes, patience)).await;
             let began = node.clock().now();
             let written = blocking(move || later.write()).await;
             self.add_time(self.tasks[task].command, node.clock().now().since(began));
+            if let (Some(turn), Ok(reply)) = (turn, &written) {
+                turn.end(reply.len());
+            }
             match written {
                 Ok(reply) => self.tasks[task].state = TaskState::Done(reply),
                 Err(_) => self.fail_task(task, Failure::Down),

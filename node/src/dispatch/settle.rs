@@ -45,7 +45,7 @@ impl Batch {
     pub async fn settle_forwarded(&mut self, node: &Node, deadline: Tick) {
         self.confirm(node);
         self.settle(node, deadline).await;
-        self.write_later(node).await;
+        self.write_later(node, deadline).await;
         herald::wait_at(self.behind_listeners.take()).await;
         self.hold_lease(node, deadline).await;
         self.tell(node);

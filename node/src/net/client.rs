@@ -29,6 +29,8 @@ pub const NAME_BYTES_MAX: usize = 1024;
 /// A client that has sent nothing of a long request for so long has stalled, or is as slow: two looks at what clients hold
 /// (`hoard`), in which others send megabytes.
 const STALLED: Duration = Duration::from_millis(20);
+/// One whose replies have waited for so long is slow to read.
+const OVERDUE: Duration = Duration::from_millis(500);
 
 /// What a client is at the moment, for the `flags` of `CLIENT LIST`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -105,6 +107,8 @@ pub struct Client {
     output_bytes: AtomicU64,
     spooled_requests: AtomicU64,
     spooled_replies: AtomicU64,
+    /// The [`Tick`] since which there are any.
+    spooled_since: AtomicU64,
     /// Commands queued in a transaction; -1 outside of one.
     queued: AtomicI64,
     watched: AtomicU32,
@@ -176,6 +180,7 @@ impl Client {
             output_bytes: AtomicU64::new(0),
             spooled_requests: AtomicU64::new(0),
             spooled_replies: AtomicU64::new(0),
+            spooled_since: AtomicU64::new(0),
             queued: AtomicI64::new(-1),
             watched: AtomicU32::new(0),
             transaction_bytes: AtomicU64::new(0),
@@ -241,9 +246,18 @@ impl Client {
     }
 
     /// Tells what it holds beside those.
-    pub(super) fn set_spooled(&self, Spooled { requests, replies }: Spooled) {
+    pub(super) fn set_spooled(&self, Spooled { requests, replies }: Spooled, now: Tick) {
         self.spooled_requests.store(requests as u64, Relaxed);
+        if self.spooled_replies.load(Relaxed) == 0 {
+            self.spooled_since.store(now.0, Relaxed);
+        }
         self.spooled_replies.store(replies as u64, Relaxed);
+    }
+
+    /// Bytes of replies that wait for it, if some have for long.
+    pub(super) fn overdue_bytes(&self, now: Tick) -> u64 {
+        let is_overdue = now.since(Tick(self.spooled_since.load(Relaxed))) >= OVERDUE;
+        if is_overdue { self.spooled_replies.load(Relaxed) } else { 0 }
     }
 
     /// Tells what it holds for its client while a command runs between batches, bytes: what nobody is known to hold is taken

@@ -23,6 +23,8 @@ pub struct Hoard {
     held: u64,
     /// Of that, large writes that keep to the brim.
     writes: u64,
+    /// And replies that they are slow to read.
+    overdue: u64,
     looks: u32,
 }
 
@@ -49,8 +51,10 @@ impl Hoard {
                 self.held = clients.iter().map(|(bytes, _)| bytes).sum();
             }
             self.writes = clients.iter().map(|(_, client)| client.write_bytes()).sum();
+            let now = node.clock().now();
+            self.overdue = clients.iter().map(|(_, client)| client.overdue_bytes(now)).sum();
             let closed = allowed(limit, self.held, unexplained)
-                .map_or(0, |allowed| close_worst(clients, allowed, node.clock().now()));
+                .map_or(0, |allowed| close_worst(clients, allowed, now));
             if closed > 0 {
                 tracing::warn!(
                     closed,
@@ -67,6 +71,11 @@ impl Hoard {
     /// What they held at the last look beside large writes that keep to the brim, bytes.
     pub fn beside_writes(&self) -> u64 {
         self.held.saturating_sub(self.writes)
+    }
+
+    /// Replies that they were slow to read at the last look, bytes.
+    pub fn overdue(&self) -> u64 {
+        self.overdue
     }
 }
 

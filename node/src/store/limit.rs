@@ -1,7 +1,7 @@
 //! Keeps a node within its memory limit.
 //!
 //! For: how much memory is used, and whether there is room for a command that writes.
-//! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`), room on this
+//! Not here: when resident memory is looked at (`watch`), and what waits for it (`brim`, `swell`, `ration`, `answers`), room on this
 //! node (`here`) and on those that have copies (`peers`), values on their way (`coming`, `booking`) and copies of them (`scratch`),
 //! who gives how much (`shares`), making it (`evictor`, `rounds`), which keys go (`evict`, `pins`), writes that bring more than they tell
 //! (`surplus`, `leeway`, `stretch`), what counts beside data (`overhead`), and what does not (`passing`, `shedding`, `vacancy`).
@@ -10,6 +10,7 @@
 //! copies of says so to their primaries (`tell`), and they evict for it.
 
 pub mod again;
+mod answers;
 mod base;
 mod booking;
 mod brim;
@@ -46,6 +47,8 @@ use arc_swap::ArcSwap;
 use korum_protocol::command::CommandId;
 use korum_protocol::map::PartitionId;
 
+pub use self::answers::Answering;
+use self::answers::Answers;
 pub use self::base::Base;
 pub use self::booking::Booking;
 use self::booking::Bookings;
@@ -109,6 +112,7 @@ pub struct Limit {
     coming: AtomicU64,
     /// Bytes of frames that are [`Passing`].
     in_transit: AtomicU64,
+    answers: Answers,
     brim: Brim,
     bookings: Bookings,
     scratches: Scratches,
@@ -176,6 +180,7 @@ impl Limit {
             peak: AtomicU64::new(0),
             coming: AtomicU64::new(0),
             in_transit: AtomicU64::new(0),
+            answers: Answers::default(),
             brim: Brim::default(),
             bookings: Bookings::default(),
             scratches: Scratches::default(),

@@ -8,10 +8,11 @@ use korum_protocol::limits::BULK_BYTES_MAX;
 use korum_protocol::resp::Args;
 
 use super::args::{integer, is};
+use super::lengthy::LENGTHY_BYTES;
 use super::{Call, SYNTAX_ERROR, Stop};
 use crate::store::integer as text;
 use crate::store::keyspace::{Place, seconds};
-use crate::store::{Classes, StringRef, StringValue, Value};
+use crate::store::{Classes, StringRef, StringValue, Value, ValueRef};
 use bits::Bits;
 
 mod bits;
@@ -20,6 +21,9 @@ mod field;
 mod tests;
 
 pub use field::{bitfield, bitfield_ro};
+
+/// So far a long string is searched to see whether `BITPOS` ends soon: some microseconds.
+const SOON_BYTES: usize = 64 << 10;
 
 /// Reads an offset in bits: with `width`, `#n` means the `n`-th integer of so many bits. All of `width` bits from
 /// there on are within the longest string.
@@ -130,11 +134,22 @@ fn bit_range(start: i64, end: i64, in_bits: bool, length: usize) -> std::ops::Ra
     if start > end { 0..0 } else { start as usize * unit..(end as usize + 1) * unit }
 }
 
-/// The bytes that `BITCOUNT` or `BITPOS` looks at, at most, of a string of so many.
-pub(super) fn bytes_of(id: CommandId, args: &Args<'_>, length: usize) -> usize {
+/// The bytes that `BITCOUNT` or `BITPOS` looks at, at most, of a value.
+pub(super) fn bytes_of(id: CommandId, args: &Args<'_>, value: ValueRef<'_>) -> usize {
+    let ValueRef::String(string) = value else { return 0 };
     let at = if id == CommandId::BitCount { 2 } else { 3 };
     let number = |at, default| args.get(at).and_then(|text| integer(text).ok()).unwrap_or(default);
-    bit_range(number(at, 0), number(at + 1, -1), counts_bits(args.get(at + 2)) == Ok(true), length).len() / 8
+    let in_bits = counts_bits(args.get(at + 2)) == Ok(true);
+    let range = bit_range(number(at, 0), number(at + 1, -1), in_bits, string.len());
+    let front = range.start..range.start + 8 * SOON_BYTES;
+    match range.len() / 8 {
+        LENGTHY_BYTES..
+            if id == CommandId::BitPos && Bits(&string.bytes()).find(number(2, 0) != 0, front).is_some() =>
+        {
+            SOON_BYTES
+        }
+        all => all,
+    }
 }
 
 /// `BITCOUNT key [start end [BYTE|BIT]]`: options are looked at only if there is something to count, as in Redis 7.0.

@@ -10,6 +10,7 @@ use super::area::{Area, Shape};
 use super::cell::{Cell, Position};
 use super::{distance_text, position, reply_position, unit};
 use crate::command::args::{integer, is};
+use crate::command::later::ITEMS_MIN;
 use crate::command::sorted_set::number;
 use crate::command::sorted_set::range::store as store_set;
 use crate::command::{Call, SYNTAX_ERROR, Stop};
@@ -17,6 +18,8 @@ use crate::store::{Item, Score, SortedSet, SortedSetRef};
 
 /// In a smaller set it is not worth counting which places lie near.
 const COUNTED_MIN: usize = 1024;
+/// So many are looked at to see whether a search ends soon.
+const SOON_PLACES: usize = 128;
 
 /// Which command it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -289,7 +292,17 @@ impl Request {
         }
         let before = |limit: Score| set.count_by_score(|score| score < limit);
         let cells = self.area().into_iter().flat_map(|area| area.cells());
-        cells.map(|cell| before(cell.next_score()) - before(cell.first_score())).sum()
+        match cells.map(|cell| before(cell.next_score()) - before(cell.first_score())).sum() {
+            ITEMS_MIN.. if self.ends_soon(set) => SOON_PLACES,
+            all => all,
+        }
+    }
+
+    /// Does it take `ANY` places, and find them among the first few?
+    fn ends_soon(&self, set: SortedSetRef<'_>) -> bool {
+        let Some((area, count)) = self.area().zip(self.count.filter(|_| self.any)) else { return false };
+        let first = area.cells().into_iter().flat_map(|cell| places_in(set, cell)).take(SOON_PLACES);
+        first.filter_map(|(_, score)| area.distance(Position::of(score))).take(count).count() == count
     }
 
     /// What is to be found in a set, in order.

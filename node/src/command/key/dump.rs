@@ -25,10 +25,11 @@ pub fn dump(call: &mut Call<'_>) {
     }
     if let ValueRef::String(_) = entry.value() {
         if let Some(string) = call.keyspace.share(place) {
-            return call.put_off(move |reply| rdb::reply_string(reply, &string));
+            return call.put_off(0, move |reply| rdb::reply_string(reply, &string));
         }
     } else if let Some(value) = entry.value().shared() {
-        return call.put_off(move |reply| reply.bulk_held(&rdb::dump(value.as_ref()).into()));
+        let bytes = entry.value().state_bytes();
+        return call.put_off(bytes, move |reply| reply.bulk_held(&rdb::dump(value.as_ref()).into()));
     }
     if let Some(entry) = call.keyspace.peek(place.key, 0) {
         call.reply.bulk(&rdb::dump(entry.value()));

@@ -22,6 +22,10 @@ const ITSELF: &[u8] = b"#";
 const ORDER_BYTES: usize = size_of::<(StringRef<'_>, Option<Cow<'_, [u8]>>, usize)>();
 /// Beside twice as many as are asked for, so many items are gathered before the worse ones are dropped.
 const SPARE_ROWS: usize = 16;
+/// Most items of a page: they may be far longer than the others.
+const PAGE_ITEMS_MAX: usize = 100;
+/// A longer request is not read to see whether it asks for one, bytes: its key is hashed for each pattern.
+const PAGE_REQUEST_BYTES_MAX: usize = 4 << 10;
 
 /// What is asked for.
 #[derive(Default)]
@@ -249,6 +253,15 @@ fn limited(limit: Option<(i64, i64)>, len: usize) -> Range<usize> {
     let start = usize::try_from(offset.max(0)).unwrap_or(usize::MAX).min(len);
     let end = usize::try_from(count).map_or(len, |count| start.saturating_add(count).min(len));
     start..end
+}
+
+/// How many items of a value one of these commands looks at, if it only answers with a few as they stand.
+pub(in crate::command) fn page_of(args: &Args<'_>, value: ValueRef<'_>) -> Option<usize> {
+    let options = (args.bytes() <= PAGE_REQUEST_BYTES_MAX).then(|| Options::parse(args, false).ok())?;
+    let places = limited(options.filter(Options::keeps_order)?.limit, value.items());
+    // A set is passed through up to them.
+    let passed = if let ValueRef::Set(_) = value { places.end } else { places.len() };
+    (places.len() <= PAGE_ITEMS_MAX).then_some(passed)
 }
 
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|DESC] [ALPHA] [STORE destination]`

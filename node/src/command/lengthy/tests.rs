@@ -97,7 +97,6 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
             ("zrangestore to z 0 -1", "zrangestore z z 0 10"),
             ("bitcount s", "bitcount none"),
             ("bitcount s 0 -1", "bitcount s -1000 -1"),
-            ("bitpos s 1 0 3000000", "bitpos s 1 0 3000000 bit"),
             ("spop long", "zpopmin z"),
             ("zpopmax z 2000", "zpopmax few 9999"),
             ("zmpop 2 none z min count 2000", "zmpop 1 z min count 10"),
@@ -128,6 +127,50 @@ fn it_depends_on_what_a_command_touches_of_a_large_value() {
     assert!(!is_lengthy(&bench, "rename h other", true), "nor more for copies that are in step");
     bench.now_ms += 100_000;
     assert_pairs(&bench, &[("hrandfield ending", "hrandfield h")]);
+}
+
+#[test]
+fn what_ends_early_is_quick() {
+    let mut bench = bench();
+    let others = String::from_iter((1..=MANY).map(|item| format!(" -{item}")));
+    let places = String::from_iter((0..MANY).map(|place| format!(" 10.{place:04} 50 {place}")));
+    bench.words(&format!("zadd z{}", numbers(MANY, 2)));
+    bench.words(&format!("sadd s{}", numbers(MANY, 1)));
+    bench.words(&format!("sadd others{others}"));
+    bench.words(&format!("geoadd g{places}"));
+    bench.words(&format!("setbit bits {} 1", 8 * LONG));
+    assert_pairs(
+        &bench,
+        &[
+            ("sintercard 2 s others limit 10", "sintercard 2 s s limit 10"),
+            ("sintercard 2 s s limit 0", "zintercard 2 z s limit 100"),
+            ("zintercard 2 z s limit 5000", "zintercard 2 z s limit 1"),
+            ("sort z limit 0 10", "sort z by nosort limit 8000 10"),
+            ("sort z by nosort", "sort_ro z by nosort limit 0 10 get # desc"),
+            ("sort s by nosort limit 8000 10", "sort s by nosort limit 0 10"),
+            ("sort s by nosort limit 0 10 store to", "sort none by nosort store to"),
+            ("bitpos bits 1", "bitpos bits 0"),
+            ("bitpos bits 1 0 3000000", "bitpos bits 1 0 3000000 bit"),
+            ("bitcount bits", "bitpos bits 0 100"),
+            (
+                "geosearchstore to g fromlonlat 10 50 byradius 900 km count 10",
+                "geosearchstore to g fromlonlat 10 50 byradius 900 km count 10 any",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_key_by_chance_is_far_to_seek_among_very_many_of_another_database() {
+    let mut bench = bench();
+    bench.words(&format!("mset{}", numbers(120_000, 2)));
+    let mut is_lengthy_in = |database| {
+        bench.database = database;
+        is_lengthy(&bench, "KORUM PART 0 RANDOM", true)
+    };
+    assert!(!is_lengthy_in(3) && !is_lengthy_in(1));
+    bench.words("set only 1");
+    assert!(is_lengthy(&bench, "KORUM PART 0 RANDOM", true));
 }
 
 #[test]
@@ -173,6 +216,8 @@ fn of_a_stream_counts_what_is_left_to_be_read_or_pending() {
             ("xgroup delconsumer x read c", "xgroup delconsumer x read other"),
             ("xpending x read idle 99 - + 9999", "xpending x read idle 99 - + 10"),
             ("xpending x read - + 9999", "xpending x read"),
+            ("xautoclaim x read c 99 0 count 200", "xautoclaim x read c 99 0"),
+            ("xautoclaim x read c 0 0 justid count 9999", "xautoclaim x new c 0 0 count 9999"),
             ("xinfo stream x full count 0", "xinfo stream x full"),
         ],
     );

@@ -50,8 +50,10 @@ fn answer(call: &mut Call<'_>, operation: Operation) {
         let sets = sets(call.keyspace, call, keys);
         let sizes = sets.iter().map(|set| set.map_or(0, SetRef::len));
         if call.is_put_off(operation.effort(sizes)) {
+            let bytes =
+                operation.answer_bytes(sets.iter().map(|set| set.map_or(Operand::None, Operand::Plain)));
             let shared: Vec<Option<Set>> = sets.into_iter().map(|set| set.map(SetRef::to_set)).collect();
-            call.put_off(move |reply| {
+            call.put_off(bytes, move |reply| {
                 let sets: Vec<_> = shared.iter().map(|set| set.as_ref().map(Set::view)).collect();
                 write(operation, &sets, reply);
             });

@@ -102,8 +102,9 @@ fn answer(call: &mut Call<'_>, operation: Operation, command: &str) {
         let sources = sources(call.keyspace, call, keys, &options);
         let sizes = sources.iter().map(Source::len);
         if call.is_put_off(operation.effort(sizes)) {
+            let bytes = operation.answer_bytes(sources.iter().map(|source| source.set));
             let shared: Vec<_> = sources.iter().map(|source| (source.set.shared(), source.weight)).collect();
-            call.put_off(move |reply| {
+            call.put_off(bytes, move |reply| {
                 let sources = shared.iter().map(|(value, weight)| {
                     let set = Operand::of(value.as_ref().map(Value::as_ref));
                     Source { set, weight: *weight }

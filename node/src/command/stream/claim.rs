@@ -16,7 +16,9 @@ use crate::store::xstream::{Deliveries, Ids, StreamChange, StreamId};
 use crate::store::{Stream, integer};
 
 /// How many entries `XAUTOCLAIM` looks at for each that it may return.
-const ATTEMPTS_FACTOR: u64 = 10;
+pub(super) const ATTEMPTS_FACTOR: u64 = 10;
+/// How many it may return without `COUNT`, as in Redis.
+pub(super) const AUTO_COUNT: i64 = 100;
 
 struct Claim {
     ids: Vec<StreamId>,
@@ -163,7 +165,7 @@ pub fn xautoclaim(call: &mut Call<'_>) {
         let min_idle_ms =
             integer::parse(call.arg(4)).ok_or("ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
         let start = ids::start(call.arg(5))?;
-        let (mut count, mut just_id, mut index) = (100, false, 6);
+        let (mut count, mut just_id, mut index) = (AUTO_COUNT, false, 6);
         while let Some(option) = call.args.get(index) {
             match call.args.get(index + 1) {
                 Some(number) if is(option, "count") => {

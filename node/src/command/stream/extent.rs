@@ -6,6 +6,7 @@
 use korum_protocol::command::CommandId;
 use korum_protocol::resp::Args;
 
+use super::claim::{ATTEMPTS_FACTOR, AUTO_COUNT};
 use super::ids;
 use super::info::FULL_COUNT;
 use super::read::Request;
@@ -17,6 +18,8 @@ use crate::store::{Stream, integer};
 
 /// Pending entries that are passed over in the time in which one is answered with.
 const PASSED_AS_ONE: usize = 5;
+/// To look for the entry of a pending one in its block takes as long as so many records.
+const ATTEMPT_RECORDS: usize = 4;
 
 /// Entries, also pending ones, that a command looks at of the stream of the key at an argument: at most, and not many more.
 pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> usize {
@@ -38,6 +41,7 @@ pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, 
             let pending = pending(args.get(8));
             pending.min(number(7).unwrap_or(0)).max(pending / PASSED_AS_ONE)
         }
+        XAutoClaim => pending(None).min(claim_count(args)),
         XPending => pending(args.get(6)).min(number(5).unwrap_or(0)),
         XGroupDestroy | XGroupDelConsumer => pending(args.get(4)),
         // Without `FULL`, the first and the last.
@@ -46,7 +50,8 @@ pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, 
     }
 }
 
-/// The same of its groups, their consumers, and what is told of those; their time does not depend on the entries.
+/// The same of its groups, their consumers, what is told of those, and pending entries that are only tried; their time does
+/// not depend on how long entries are.
 pub(in crate::command) fn records_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> usize {
     use CommandId::*;
     let group = || args.get(at + 1).and_then(|name| stream.group(name));
@@ -54,6 +59,10 @@ pub(in crate::command) fn records_of(id: CommandId, args: &Args<'_>, at: usize, 
     match id {
         XPending if args.len() == 3 => consumers() / PASSED_AS_ONE,
         XGroupDestroy => consumers() / PASSED_AS_ONE,
+        XAutoClaim => {
+            let attempts = claim_count(args).saturating_mul(ATTEMPTS_FACTOR as usize);
+            pending(group(), None).min(attempts) * ATTEMPT_RECORDS
+        }
         XInfoGroups => stream.groups().len(),
         XInfoConsumers => consumers(),
         XInfoStream => full_count(args).map_or(0, |count| {
@@ -65,6 +74,12 @@ pub(in crate::command) fn records_of(id: CommandId, args: &Args<'_>, at: usize, 
         }),
         _ => 0,
     }
+}
+
+/// How many entries `XAUTOCLAIM` takes at most.
+fn claim_count(args: &Args<'_>) -> usize {
+    let option = (6..args.len()).rfind(|&at| is(&args[at], "count"));
+    option.map_or(Some(AUTO_COUNT as usize), |at| number(args, at + 1)).unwrap_or(0)
 }
 
 /// How long the lists of `XINFO STREAM` are at most, if it says `FULL`.

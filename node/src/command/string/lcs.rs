@@ -68,7 +68,7 @@ pub fn lcs(call: &mut Call<'_>) {
         };
         let (a, b) = (text(1), text(2));
         if call.is_put_off(cells / CELLS_AS_ITEM) {
-            call.put_off(move |reply| options.answer(&a, &b, reply));
+            call.put_off(cells * size_of::<u32>(), move |reply| options.answer(&a, &b, reply));
         } else {
             options.answer(&a, &b, &mut call.reply);
         }

@@ -164,8 +164,9 @@ impl Watch {
         let on_links: u64 = node.links().all().iter().map(|link| link.pending_in(Lane::Small) as u64).sum();
         self.held = (self.hoard.look(node, unexplained) + on_links).min(unexplained);
         node.limit.brim.excuse(self.hoard.beside_writes().min(unexplained));
+        node.limit.answers.excuse(self.hoard.overdue());
         let replies = (node.kits.roomy_bytes() + node.hauls.bytes()).min(node.limit.swell.buffers_max(limit));
-        let passing = node.limit.in_transit.load(Relaxed) + replies;
+        let passing = node.limit.in_transit.load(Relaxed) + node.limit.answers.bytes() + replies;
         let buffers = (self.held + passing).min(unexplained);
         // Moving short allocations does nothing about what is kept for long ones.
         let short = (resident - buffers).saturating_sub(allocator::kept_bytes());
