@@ -259,7 +259,7 @@ impl Value {
     #[must_use]
     pub fn filled(mut self, bytes: usize, fill: impl FnOnce(&mut Self)) -> Self {
         if let Some(buffer) = workbench::buffer_of(&mut self) {
-            // No more, since that of a list becomes its first block.
+            // No more, since a larger one may not stay packed.
             buffer.reserve_exact(roomy(bytes.min(BLOCK_BYTES)));
         }
         fill(&mut self);
