@@ -4,6 +4,7 @@
 //! Not here: how it is made (`store::limit`), how copies are asked (`replication::promise`), the wait (`turn`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use korum_protocol::command::CommandSpec;
 use korum_protocol::map::PartitionId;
@@ -100,7 +101,9 @@ impl Need {
     }
 
     async fn make(&self, node: &Arc<Node>) -> Result<(Promises, Scratch), &'static str> {
-        Ok((self.ask_copies(node).await?, Scratch::for_result(node, self.scratch).await?))
+        // Others wait for what copies have promised to this one. Else it holds nothing, as in the line of its partition.
+        let patience = if self.copies.is_some() { Duration::ZERO } else { Duration::MAX };
+        Ok((self.ask_copies(node).await?, Scratch::for_result(node, self.scratch, patience).await?))
     }
 
     async fn ask_copies(&self, node: &Arc<Node>) -> Result<Promises, &'static str> {

@@ -44,7 +44,13 @@ impl Wanted {
             Some(need) => Some(Box::pin(need.meet(node)).await),
             None => None,
         };
-        Ready { turn: node.store().occupy(self.partition).await, room }
+        // Its room stays empty while it waits, and others would have more keys go for theirs.
+        let turn = if room.as_ref().is_some_and(|room| room.scratch.bytes() > 0) {
+            node.store().occupy_ahead(self.partition).await
+        } else {
+            node.store().occupy(self.partition).await
+        };
+        Ready { turn, room }
     }
 }
 

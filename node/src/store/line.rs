@@ -24,6 +24,8 @@ pub struct Turn {
 /// Of one partition.
 #[derive(Default)]
 pub(super) struct Line {
+    /// Who has this is the next to ask for a turn, beside those who may go ahead.
+    door: tokio::sync::Mutex<()>,
     turns: Arc<tokio::sync::Mutex<()>>,
     /// There is one while the partition is held for long. Who finds none may lock the partition under this lock.
     notice: Mutex<Option<Notice>>,
@@ -68,6 +70,12 @@ impl Store {
     /// Waits until all who came before have had their turn at a partition; it is occupied until the result is dropped.
     /// Others still get its lock whenever that is free. Safe to cancel, but not to leave unpolled: the line would wait.
     pub async fn occupy(&self, id: PartitionId) -> Turn {
+        let _next = self.line(id).get_or_init(Box::default).door.lock().await;
+        self.occupy_ahead(id).await
+    }
+
+    /// The same, behind only one of those, and all that have gone ahead: for who holds something that others wait for.
+    pub async fn occupy_ahead(&self, id: PartitionId) -> Turn {
         let turns = Arc::clone(&self.line(id).get_or_init(Box::default).turns);
         Turn { partition: id, _first: turns.lock_owned().await }
     }
@@ -150,6 +158,23 @@ mod tests {
             () = ready(()) => drop((held, turn)),
         }
         drop(behind.await);
+    }
+
+    #[tokio::test]
+    async fn who_goes_ahead_is_behind_one_of_those_that_wait_and_they_keep_their_order() {
+        let (store, order) = (Arc::new(Store::new(1, 7, 0)), Arc::new(Mutex::new(String::new())));
+        let (first, mut all) = (store.occupy(0).await, tokio::task::JoinSet::new());
+        for name in "abcX".chars() {
+            let (store, order) = (Arc::clone(&store), Arc::clone(&order));
+            all.spawn(async move {
+                let _turn = if name == 'X' { store.occupy_ahead(0).await } else { store.occupy(0).await };
+                lock(&order).push(name);
+            });
+            tokio::task::yield_now().await;
+        }
+        drop(first);
+        all.join_all().await;
+        assert_eq!(*lock(&order), "aXbc");
     }
 
     #[tokio::test]

@@ -1,5 +1,7 @@
 //! Writes of which nothing tells beforehand how much they take.
 
+use std::thread;
+
 use korum_protocol::peer::frame::VERSION;
 use korum_tests::harness::alone;
 use korum_tests::harness::cluster::{Cluster, PATIENCE};
@@ -341,4 +343,25 @@ fn nothing_of_a_transaction_that_has_written_is_refused_for_want_of_room() {
     assert_eq!(run(&mut client, "DEL k:0 k:1 k:2", 0).integer(), Some(3));
     let replies = run(&mut client, "MULTI;COPY {t}l {t}m;INCR {t}n;BITOP NOT {t}b {t}s;EXEC", 0);
     assert_eq!(replies.items(), [1, 1, 1_000_000].map(Reply::Integer), "{replies:?}");
+}
+
+#[test]
+fn many_scripts_at_once_cost_no_more_keys_than_a_few() {
+    let _alone = alone();
+    let cluster = Cluster::start(1);
+    let mut client = limit(&cluster, 0, "allkeys-lru");
+    fill_with_long_values(&mut client);
+    let before = client.figure("evicted_keys");
+    thread::scope(|scope| {
+        for mut client in (0..24).map(|_| limit(&cluster, 0, "allkeys-lru")) {
+            scope.spawn(move || {
+                for _ in 0..8 {
+                    let reply = client.call("EVAL return(#string.rep('v',5e6)) 1 k").expect("EVAL");
+                    assert_eq!(reply.integer(), Some(5_000_000));
+                }
+            });
+        }
+    });
+    let evicted = client.figure("evicted_keys") - before;
+    assert!(evicted < 70, "{evicted} of some 260 keys have gone");
 }

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::scratch::{Progress, most, wait_for_room, wait_for_turn};
+use super::scratch::{Progress, TURN_WAIT, most, wait_for_room};
 use super::{BRIM_LOOK, Coming};
 use crate::node::Node;
 
@@ -53,7 +53,7 @@ impl Booking {
             return Some(Self::default());
         }
         let bookings = &node.limit.bookings;
-        let turn = wait_for_turn(&bookings.turn).await;
+        let turn = timeout(TURN_WAIT, Arc::clone(&bookings.turn).lock_owned()).await.ok();
         let (policy, all, spare) = (node.policy(), stored.saturating_add(scratch), node.spare_beside(0));
         let (bytes, room) = match policy {
             Some(_) => (all.min(most(node)).max(stored), spare.max(node.room_for_data())),

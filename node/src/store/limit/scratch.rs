@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{sleep, timeout};
 
 use super::brim::{EXCUSE, PATIENCE};
@@ -32,11 +32,29 @@ const PROGRESS_BYTES: u64 = 1 << 20;
 /// What the writes of a node share.
 #[derive(Default)]
 pub(super) struct Scratches {
-    /// The turn of requests.
-    requests: Arc<Mutex<()>>,
-    /// That of results, which is asked for later: a write may need both.
-    results: Arc<Mutex<()>>,
+    /// Those of requests.
+    requests: Turns,
+    /// Those of results, which are asked for later: a write may need both.
+    results: Turns,
     excuse: Excuse,
+}
+
+/// Writes that want room, in the order in which they came. The first has the lock; each that was let in has a receiver.
+#[derive(Default)]
+struct Turns(Mutex<watch::Sender<()>>);
+
+impl Turns {
+    /// Waits to be the first. If room `is_tight` then, also for those that were let in: keys would go for what they are
+    /// about to give back, and so, by and by, for all that wait.
+    async fn first(&self, is_tight: impl FnOnce() -> bool) -> MutexGuard<'_, watch::Sender<()>> {
+        let mut first = self.0.lock().await;
+        if is_tight() {
+            // Nobody waits for the same ones again, however this wait ends.
+            let earlier = std::mem::take(&mut *first);
+            let _ = timeout(TURN_WAIT, earlier.closed()).await;
+        }
+        first
+    }
 }
 
 /// Until when nobody waits for room, since that was in vain; a [`Tick`].
@@ -47,7 +65,7 @@ pub(super) struct Excuse(AtomicU64);
 #[derive(Default)]
 pub struct Scratch {
     coming: Option<Coming>,
-    turn: Option<OwnedMutexGuard<()>>,
+    turn: Option<watch::Receiver<()>>,
 }
 
 impl Scratch {
@@ -59,7 +77,7 @@ impl Scratch {
         if let Some(why) = Self::refusal(node, own, bytes) {
             return Err(why);
         }
-        Self::in_turn(node, &node.limit.scratches.requests, own, bytes).await
+        Self::in_turn(node, &node.limit.scratches.requests, TURN_WAIT, own, bytes).await
     }
 
     /// The same error, as far as it is known without any key going.
@@ -68,13 +86,18 @@ impl Scratch {
         (!is_free(node, bytes) && node.policy().is_some() && own + bytes > most(node)).then_some(TOO_MUCH)
     }
 
-    /// So many bytes for a command that makes them of what is stored. Where keys may go, it gets what can be had.
+    /// So many bytes for a command that makes them of what is stored. Where keys may go, it gets what can be had. It
+    /// stands in line for `patience`, and a second at least; then keys go for it beside the others.
     ///
     /// # Errors
     /// As [`Self::for_request`].
-    pub async fn for_result(node: &Arc<Node>, bytes: usize) -> Result<Self, &'static str> {
+    pub async fn for_result(
+        node: &Arc<Node>,
+        bytes: usize,
+        patience: Duration,
+    ) -> Result<Self, &'static str> {
         let bytes = if bytes > 0 && node.policy().is_some() { bytes.min(most(node)) } else { bytes };
-        Self::in_turn(node, &node.limit.scratches.results, 0, bytes).await
+        Self::in_turn(node, &node.limit.scratches.results, patience.max(TURN_WAIT), 0, bytes).await
     }
 
     /// So many bytes that cannot be refused: for a primary's write, which has had its turn there, or a buffer that grows.
@@ -89,7 +112,8 @@ impl Scratch {
 
     async fn in_turn(
         node: &Arc<Node>,
-        turn: &Arc<Mutex<()>>,
+        turns: &Turns,
+        patience: Duration,
         own: usize,
         bytes: usize,
     ) -> Result<Self, &'static str> {
@@ -97,13 +121,13 @@ impl Scratch {
             return Ok(Self::default());
         }
         let (mut coming, all) = (Coming::new(node, own), own + bytes);
-        // Where there is room for all, none waits for another.
-        let is_tight = all as u64 > node.spare_beside(own);
-        let turn = if is_tight { wait_for_turn(turn).await } else { None };
+        let first = timeout(patience, turns.first(|| all as u64 > node.spare_beside(own))).await.ok();
         if !coming.may_grow_to(all).await {
             return Err(OUT_OF_MEMORY);
         }
         coming.set(all);
+        // The next one looks only when this one counts.
+        let turn = first.map(|first| first.subscribe());
         wait_for_room(node, bytes).await;
         // It makes room for its own bytes when it runs.
         coming.set(bytes);
@@ -135,10 +159,6 @@ pub(super) fn most(node: &Node) -> usize {
 /// The same in a full node.
 pub(super) fn most_evicted(node: &Node) -> usize {
     (node.room_for_data() / ROOM_PART) as usize
-}
-
-pub(super) async fn wait_for_turn(turn: &Arc<Mutex<()>>) -> Option<OwnedMutexGuard<()>> {
-    timeout(TURN_WAIT, Arc::clone(turn).lock_owned()).await.ok()
 }
 
 /// The least that a number of bytes has been, and since when.
