@@ -24,6 +24,7 @@ mod delivery;
 mod dials;
 mod drain;
 mod empty_restart;
+mod few_keys;
 mod flap;
 mod functions;
 mod intake;

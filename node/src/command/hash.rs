@@ -10,7 +10,9 @@ use super::scan::{self, Found, reply_head};
 use super::string::float::LongDouble;
 use super::{Call, Stop, reply_item, reply_items, reply_packed, reply_string};
 use crate::store::keyspace::Place;
-use crate::store::{Change, Classes, Hash, HashChange, HashRef, Item, Kind, ValueRef, integer as text};
+use crate::store::{
+    Change, Classes, Collection, Extent, Hash, HashChange, HashRef, Item, Kind, ValueRef, integer as text,
+};
 
 mod field_deadline;
 mod value_deadline;
@@ -52,12 +54,10 @@ fn set_all(call: &mut Call<'_>, command: &str) -> Result<i64, Stop> {
     let place = call.place(1);
     let (before, args) = (call.read_collection::<Hash>(place)?.map_or(0, HashRef::len), call.args);
     let after = call.edit(place, Kind::Hash, |hash| {
-        let mut fields = Named::of_pairs(args, 2);
+        let (mut fields, mut newcomers) = (Named::of_pairs(args, 2), hash.newcomers(args.len()));
         while let Some(index) = hash.next(&mut fields) {
-            hash.change(Change::Hash(HashChange::Set {
-                field: &args[index],
-                value: Item::Plain(&args[index + 1]),
-            }));
+            let (field, value) = (&args[index], Item::Plain(&args[index + 1]));
+            hash.bring(Change::Hash(HashChange::Set { field, value }), newcomers.is_new(field));
         }
         hash.view::<Hash>().len()
     });
@@ -144,6 +144,13 @@ impl Side {
             Self::Values => value,
         }
     }
+
+    fn extent(self, hash: HashRef<'_>) -> Extent {
+        match self {
+            Self::Fields => Extent { items: hash.len(), bytes: hash.name_bytes() },
+            Self::Values => ValueRef::Hash(hash).extent(hash.len()),
+        }
+    }
 }
 
 fn list(call: &mut Call<'_>, side: Side) {
@@ -151,7 +158,8 @@ fn list(call: &mut Call<'_>, side: Side) {
         let place = call.place(1);
         let hash = call.read_whole::<Hash>(place)?;
         let count = hash.found.map_or(0, HashRef::len);
-        hash.answer(count, move |hash, reply| {
+        let extent = hash.found.map(|hash| side.extent(hash)).unwrap_or_default();
+        hash.answer_from(extent, Hash::shared, move |hash, reply| {
             reply.array(count);
             if let Some(items) = hash.and_then(HashRef::packed) {
                 return items.pairs().for_each(|pair| reply_string(reply, side.of(pair).into()));

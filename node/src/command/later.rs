@@ -11,7 +11,7 @@ use korum_protocol::rope::Rope;
 
 use super::{Call, Stop, WRONG_TYPE};
 use crate::store::keyspace::Place;
-use crate::store::{Collection, ValueRef};
+use crate::store::{Collection, Extent, ValueRef};
 
 /// Items from which on an answer is put off: what is shorter is written within a millisecond.
 pub(super) const ITEMS_MIN: usize = 4096;
@@ -97,22 +97,23 @@ impl<C: Collection + Send + 'static> Reading<'_, '_, C> {
         items: usize,
         write: impl FnOnce(Option<C::Ref<'_>>, &mut ReplyWriter<'_>) + Send + 'static,
     ) {
-        self.answer_from(items, C::shared, write);
+        let extent = self.value.map(|value| value.extent(items)).unwrap_or_default();
+        self.answer_from(extent, C::shared, write);
     }
 
-    /// The same, where a later answer is made of what `share` takes of the collection.
+    /// The same, where more is known of them than the average, and a later answer is made of what `share` takes of the
+    /// collection.
     pub(super) fn answer_from(
         self,
-        items: usize,
+        Extent { items, bytes }: Extent,
         share: impl FnOnce(C::Ref<'_>) -> Option<C>,
         write: impl FnOnce(Option<C::Ref<'_>>, &mut ReplyWriter<'_>) + Send + 'static,
     ) {
-        let each = self.value.map_or(0, ValueRef::copied_bytes_each);
-        let is_much = items >= ITEMS_MIN || items * each >= BYTES_MIN;
+        let is_much = items >= ITEMS_MIN || bytes >= BYTES_MIN;
         let shared = self.found.filter(|_| is_much && self.later.is_some()).and_then(share);
         match (self.later, shared) {
             (Some(later), Some(shared)) => {
-                let bytes = items.saturating_mul(each + ITEM_BYTES);
+                let bytes = items.saturating_mul(ITEM_BYTES).saturating_add(bytes);
                 *later = Some(Later::of(self.reply.version(), bytes, move |reply| {
                     write(Some(shared.view()), reply)
                 }));
@@ -191,5 +192,6 @@ mod tests {
         for command in ["SINTER s few", "SDIFF few s", "ZINTER 2 z few", "ZDIFF 2 few z"] {
             assert!(bench.words(command).starts_with("*1|") && !bench.has_put_off, "{command}");
         }
+        assert!(bench.words("HKEYS wide").starts_with("*30|") && !bench.has_put_off);
     }
 }

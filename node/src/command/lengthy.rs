@@ -26,7 +26,9 @@ use crate::replication::effect::Reach;
 use crate::script::digest::{digest_again, parse_hex};
 use crate::script::reputation::{Name, Reputation};
 use crate::store::hash::PACKED_FIELDS_MAX;
-use crate::store::{Collection, Keyspace, LARGE_VALUE_BYTES, List, Source, Stream, ValueRef, integer};
+use crate::store::{
+    Collection, Extent, Keyspace, LARGE_VALUE_BYTES, List, Source, Stream, ValueRef, integer,
+};
 
 mod items;
 mod memory;
@@ -271,7 +273,7 @@ impl Prospect<'_> {
             Cost::Arguments(each) => args.len() * each + args.bytes(),
             Cost::Trim => args.len() * ITEM + args.bytes() + self.nanos_of_trim().unwrap_or(0),
             Cost::Count => args.len() * ITEM,
-            Cost::Fields(each) => args.len() * (each + self.value(1).map_or(0, ValueRef::copied_bytes_each)),
+            Cost::Fields(each) => args.len() * each + self.value(1).map_or(0, |hash| self.named(hash).bytes),
             Cost::Keys => {
                 let may_be_long = args.len() < LENGTHY_ITEMS && self.may_answer_much(args.len());
                 args.len() * ITEM + if may_be_long { self.answered_bytes() } else { 0 }
@@ -290,9 +292,8 @@ impl Prospect<'_> {
             Cost::Items(each) => self.sum(|at, value| {
                 let records =
                     Stream::of(value).map_or(0, |it| stream::records_of(self.spec.id, args, at, it));
-                self.items(at, value)
-                    .saturating_mul(each + value.copied_bytes_each())
-                    .saturating_add(records * ITEM)
+                let Extent { items, bytes } = self.extent(at, value);
+                items.saturating_mul(each).saturating_add(bytes).saturating_add(records * ITEM)
             }),
             Cost::Sorting => {
                 let gets = args.iter().filter(|word| is(word, "get")).count();

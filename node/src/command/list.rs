@@ -11,7 +11,7 @@ use super::allowance::AROUND_BYTES;
 use super::args::{integer, is, wrong_number};
 use super::{Call, SYNTAX_ERROR, Stop, reply_bounded, reply_item, reply_items, reply_packed};
 use crate::store::keyspace::Place;
-use crate::store::{Change, Classes, Item, Kind, List, ListChange, ListRef};
+use crate::store::{Change, Classes, Collection, Item, Kind, List, ListChange, ListRef};
 
 mod blocking;
 mod position;
@@ -216,8 +216,10 @@ pub fn lrange(call: &mut Call<'_>) {
         let (place, start, stop) = (call.place(1), integer(call.arg(2))?, integer(call.arg(3))?);
         let list = call.read_whole::<List>(place)?;
         let (start, count) = range(start, stop, list.found.map_or(0, ListRef::len));
-        list.answer(count, move |list, reply| {
-            let blocks = list.into_iter().flat_map(|list| list.blocks_of(start..start + count));
+        let span = list.found.map(|list| list.span(start..start + count)).unwrap_or_default();
+        let extent = list.found.map(|list| list.extent(span)).unwrap_or_default();
+        list.answer_from(extent, List::shared, move |list, reply| {
+            let blocks = list.into_iter().flat_map(|list| list.blocks_of(span));
             let head = |reply: &mut ReplyWriter<'_>| reply.array(count);
             let written =
                 reply_bounded(reply, BULK_BYTES_MAX, head, blocks, |reply, block| match block.long {

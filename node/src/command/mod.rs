@@ -30,6 +30,7 @@ pub mod names;
 mod later;
 mod lengthy;
 mod named;
+mod newcomers;
 mod operand;
 mod removal;
 mod repeats;
@@ -396,10 +397,15 @@ impl Edit<'_, '_> {
 
     /// The same, where the caller notes the effect.
     fn apply(&mut self, change: &Change<'_>) {
+        self.announce();
+        self.open.change(change);
+    }
+
+    /// Before the first change of a key that was not there.
+    fn announce(&mut self) {
         if std::mem::take(&mut self.is_new) {
             self.effects.notices.add(Classes::NEW, "new", self.place.key);
         }
-        self.open.change(change);
     }
 }
 

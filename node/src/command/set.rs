@@ -4,11 +4,11 @@
 //! Not here: how a set is kept (`store::set`).
 //! Next: `random` picks by chance, `algebra` puts several sets together.
 
-use korum_protocol::resp::ReplyWriter;
+use korum_protocol::resp::{Args, ReplyWriter};
 
 use super::named::Named;
 use super::scan::{self, Found, reply_head};
-use super::{Call, reply_item, reply_string};
+use super::{Call, Edit, reply_item, reply_string};
 use crate::replication::effect::{Effect, Reach};
 use crate::store::OwnedItem;
 use crate::store::keyspace::Place;
@@ -28,37 +28,42 @@ const STREAMED_AGAIN_TIMES: usize = 16;
 
 /// `SADD key member …`
 pub fn sadd(call: &mut Call<'_>) {
-    change_each(call, "sadd", |set, member| {
-        (!set.contains(member)).then_some(SetChange::Add { member: member.into() })
+    change_all(call, "sadd", |set, args| {
+        let (mut members, mut newcomers, mut added) = (Named::all(args, 2), set.newcomers(args.len()), 0);
+        while let Some(member) = set.next(&mut members).map(|index| &args[index]) {
+            if newcomers.is_new(member) || !set.view::<Set>().contains(member) {
+                set.bring(Change::Set(SetChange::Add { member: member.into() }), true);
+                added += 1;
+            }
+        }
+        added
     });
 }
 
 /// `SREM key member …`
 pub fn srem(call: &mut Call<'_>) {
-    change_each(call, "srem", |set, member| {
-        set.contains(member).then_some(SetChange::Remove { member: member.into() })
+    change_all(call, "srem", |set, args| {
+        let (mut members, mut removed) = (Named::all(args, 2), 0);
+        while let Some(member) = set.next(&mut members).map(|index| &args[index]) {
+            if set.view::<Set>().contains(member) {
+                set.change_member(Change::Set(SetChange::Remove { member: member.into() }));
+                removed += 1;
+            }
+        }
+        removed
     });
 }
 
-/// Does what `change` says for each of the members from argument 2 on, and answers how often that was something.
-fn change_each(
+/// Answers how many members `change` has added to the set or removed.
+fn change_all(
     call: &mut Call<'_>,
     event: &'static str,
-    change: for<'m> fn(SetRef<'_>, &'m [u8]) -> Option<SetChange<'m>>,
+    change: impl FnOnce(&mut Edit<'_, '_>, Args<'_>) -> i64,
 ) {
     call.answer(|call| {
         let (place, args) = (call.place(1), call.args);
         call.read_collection::<Set>(place)?;
-        let changed = call.edit(place, Kind::Set, |set| {
-            let (mut members, mut changed) = (Named::all(args, 2), 0);
-            while let Some(index) = set.next(&mut members) {
-                if let Some(change) = change(set.view::<Set>(), &args[index]) {
-                    set.change_member(Change::Set(change));
-                    changed += 1;
-                }
-            }
-            changed
-        });
+        let changed = call.edit(place, Kind::Set, |set| change(set, args));
         if changed > 0 {
             call.notify_removal(Classes::SET, event, place);
         }

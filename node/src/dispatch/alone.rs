@@ -56,6 +56,7 @@ pub fn is_work(spec: &CommandSpec) -> bool {
     matches!(
         spec.id,
         CommandId::Keys
+            | CommandId::Scan
             | CommandId::ClusterCountkeysinslot
             | CommandId::ClusterGetkeysinslot
             | CommandId::FlushDb
@@ -135,6 +136,7 @@ pub async fn run(
             transaction::apart::run(node, spec, args, caller, asker, out).await
         }
         CommandId::Keys => keys::run(node, args, caller, asker, out).await,
+        CommandId::Scan => keys::scan(node, args, caller, asker, out).await,
         CommandId::ClientList => list_clients(node, args, caller, out).await,
         _ if spec.flags.contains(Flags::PUBSUB) => publish::ask(node, spec, args, caller, out).await,
         _ => run_flat(node, spec, args, caller, asker, out.copied_mut()).await,

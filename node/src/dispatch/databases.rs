@@ -24,7 +24,7 @@ use super::batch::Batch;
 use super::caller::Caller;
 use super::keyless::Asker;
 use super::route::Port;
-use super::{assemble, everywhere};
+use super::{assemble, everywhere, vacant};
 use crate::command::SYNTAX_ERROR;
 use crate::command::args::small_integer;
 use crate::command::names::NO_SUCH_DATABASE;
@@ -32,7 +32,7 @@ use crate::env::Tick;
 use crate::env::random::random;
 use crate::executor::Effort;
 use crate::node::Node;
-use crate::store::{Databases, Partition};
+use crate::store::{Databases, Partition, Scope};
 
 const RESTING: &str = "CLUSTERDOWN a node that is stopped or silent has keys that no other has; start it or KORUM FORGET it, and ask again";
 /// How long a swap may take.
@@ -126,6 +126,12 @@ pub(super) async fn flush(
         },
         None => None,
     };
+    let mut vacant = vacant::find(node, room.map_or(Scope::All, Scope::Room), caller).await;
+    if let (None, Some(&(first, _))) = (room, pieces.front()) {
+        // Clients that keep what they read hear of each `FLUSHALL`, as from Redis.
+        vacant.remove(first.into());
+    }
+    pieces.retain(|&(id, _)| !vacant.contains(id.into()));
     let mut has_begun = except.is_some();
     while !pieces.is_empty() {
         let (mut batch, began) = (Batch::new(random()), node.clock().now());

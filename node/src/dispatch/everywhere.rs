@@ -4,6 +4,7 @@
 //! For: which partitions are asked what: on the client port all, on the cluster port those of which this node is primary.
 //! Not here: asking them (`fan`), what one partition answers (`command::partition`).
 
+use fixedbitset::FixedBitSet;
 use korum_protocol::command::{CommandId, CommandSpec};
 use korum_protocol::id::Epoch;
 use korum_protocol::map::{PartitionId, View};
@@ -68,11 +69,32 @@ pub fn run(
     let mut fan = Fan { batch, node, view, caller };
     match spec.id {
         CommandId::RandomKey => fan.random_key(),
-        CommandId::Scan => fan.scan(args),
+        CommandId::Scan => fan.scan(args, &FixedBitSet::new()),
         CommandId::KorumExport => fan.export(args),
         _ => return false,
     }
     true
+}
+
+/// Runs the opened `SCAN`, and passes over partitions that were `vacant` at some moment since its walk began.
+pub(super) fn scan(
+    batch: &mut Batch,
+    node: &Node,
+    view: &View,
+    args: &Args<'_>,
+    caller: Caller,
+    vacant: &FixedBitSet,
+) {
+    Fan { batch, node, view, caller }.scan(args, vacant);
+}
+
+/// Keys that a `SCAN` looks at, and how many partitions have that many, by what this node holds itself.
+pub(super) fn scan_reach(node: &Node, view: &View, options: &ScanOptions, caller: Caller) -> (u64, usize) {
+    let asks_others = caller.port == Port::Client && view.map.nodes.len() > 1;
+    let count =
+        options.count.unwrap_or(if asks_others { SCAN_COUNT_FAR } else { SCAN_COUNT }).min(SCAN_COUNT_MAX);
+    let density = node.store().keys_per_partition(Some(caller.database)).max(0.01);
+    (count, (count as f64 / density).ceil() as usize)
 }
 
 /// Asks some partitions whether they are served, for the opened command: its reply is the number of their keys if all are,
@@ -171,13 +193,9 @@ pub(super) fn is_flush(args: &Args<'_>) -> bool {
 }
 
 impl Fan<'_> {
-    /// Keys of the caller's database in a partition, by what this node holds.
-    fn keys_per_partition(&self) -> f64 {
-        self.node.store().keys_per_partition(Some(self.caller.database))
-    }
-
     fn random_key(&mut self) {
-        let most = if self.keys_per_partition() >= 1.0 { RANDOM_PARTITIONS } else { usize::MAX };
+        let density = self.node.store().keys_per_partition(Some(self.caller.database));
+        let most = if density >= 1.0 { RANDOM_PARTITIONS } else { usize::MAX };
         let first = match self.caller.port {
             Port::Client => self.batch.means.random.random_range(0..self.view.map.partitions) as PartitionId,
             // Of its own ones, or those behind a gap would be likelier.
@@ -208,23 +226,27 @@ impl Fan<'_> {
         self.batch.reply(self.caller.version).error(error);
     }
 
-    fn scan(&mut self, args: &Args<'_>) {
+    /// How many partitions that are not `vacant` have the `keys` that a `window` of any has.
+    fn beside(&self, vacant: &FixedBitSet, window: usize, keys: usize) -> usize {
+        if vacant.is_clear() {
+            return window;
+        }
+        let all = partitions_from(0, self.node, self.view, self.caller).count();
+        let left = all.saturating_sub(vacant.count_ones(..));
+        (window * left / all.max(1)).max(keys).min(window)
+    }
+
+    fn scan(&mut self, args: &Args<'_>, vacant: &FixedBitSet) {
         let options = match ScanOptions::parse(args) {
             Ok(options) => options,
             Err(text) => return self.batch.reply(self.caller.version).error(&text),
         };
         let (first, position) = scan_cursor::split(options.cursor);
         let next = PartitionId::try_from(first).unwrap_or(PartitionId::MAX);
-        let mut partitions = partitions_from(next, self.node, self.view, self.caller);
-        // Enough partitions to find as many keys as asked, by what this node holds itself.
-        let density = self.keys_per_partition().max(0.01);
-        let asks_others = self.caller.port == Port::Client && self.view.map.nodes.len() > 1;
-        let count = options
-            .count
-            .unwrap_or(if asks_others { SCAN_COUNT_FAR } else { SCAN_COUNT })
-            .min(SCAN_COUNT_MAX);
-        let window = (count as f64 / density).ceil() as usize;
-        let window = window.clamp(1, SCAN_PARTITIONS_MAX);
+        let mut partitions = partitions_from(next, self.node, self.view, self.caller)
+            .filter(|&id| !vacant.contains(id.into()));
+        let (count, window) = scan_reach(self.node, self.view, &options, self.caller);
+        let window = self.beside(vacant, window, count as usize).clamp(1, SCAN_PARTITIONS_MAX);
         let (first, next) = (PartitionId::try_from(first).ok(), partitions.next());
         let position = if next == first { position } else { 0 }.to_string();
         let (count, combine) = (count.to_string(), Combine::Scan { is_last: false });

@@ -11,7 +11,7 @@ use korum_protocol::resp::Args;
 use super::batch::Batch;
 use super::caller::Caller;
 use super::parts::{Into, TaskRequest};
-use super::{brief, sizes};
+use super::{brief, sizes, vacant};
 use crate::admin::load::Load;
 use crate::admin::{metrics, notable};
 use crate::command::korum;
@@ -38,6 +38,7 @@ impl Batch {
         }
         match spec.id {
             CommandId::Info => return sizes::tell_sums(node, view, caller, &mut self.reply(caller.version)),
+            CommandId::KorumVacant => return vacant::tell(node, args, &mut self.reply(caller.version)),
             CommandId::KorumLoad => {
                 return korum::load(*args, || Load::of(node), &mut self.reply(caller.version));
             }

@@ -12,7 +12,7 @@
 //! `GET`, `MGET` and `SET` of short strings run in rows (`short`); the `GET`s of many clients at once in a `glance`.
 //! Commands without keys are answered by `keyless`, those that wait for the cluster by `alone` (`WAIT` by `wait`, for what
 //! was `written`; `SHUTDOWN` by `stop`, those that wait for something to come by `blocking`); those that speak for the whole
-//! cluster on the client port by `everywhere` (which asks by `fan`), some of them about databases by `databases` and `sizes`,
+//! cluster on the client port by `everywhere` (which asks by `fan` what is not `vacant`), some of them about databases by `databases` and `sizes`,
 //! `KEYS` by `keys`, those of a slot by `slot_keys`, which keys stand out by `notable`;
 //! what each node knows for itself by `others`; what is said between `MULTI` and `EXEC` is queued by
 //! `transaction`; scripts find their way through `scripts`, functions through `functions`; messages go out by
@@ -48,7 +48,8 @@ mod notable;
 pub mod databases;
 pub mod sizes;
 mod slot_keys;
-mod keys;
+pub mod keys;
+mod vacant;
 pub mod blocking;
 pub mod transaction;
 pub mod at_once;

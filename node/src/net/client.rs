@@ -246,10 +246,10 @@ impl Client {
     }
 
     /// Tells what it holds beside those.
-    pub(super) fn set_spooled(&self, Spooled { requests, replies }: Spooled, now: Tick) {
+    pub(super) fn set_spooled(&self, Spooled { requests, replies }: Spooled, now: impl FnOnce() -> Tick) {
         self.spooled_requests.store(requests as u64, Relaxed);
-        if self.spooled_replies.load(Relaxed) == 0 {
-            self.spooled_since.store(now.0, Relaxed);
+        if replies > 0 && self.spooled_replies.load(Relaxed) == 0 {
+            self.spooled_since.store(now().0, Relaxed);
         }
         self.spooled_replies.store(replies as u64, Relaxed);
     }

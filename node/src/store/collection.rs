@@ -238,6 +238,18 @@ impl<'a> Change<'a> {
             (Self::Hash(_) | Self::List(_) | Self::Stream(_) | Self::Set(_) | Self::SortedSet(_), _) => {}
         }
     }
+
+    /// As [`Self::apply`] of one that brings a member or a field which `value` lacks: that is not searched for.
+    fn apply_new(&self, value: &mut Value) {
+        match (*self, value) {
+            (Self::Hash(HashChange::Set { field, value }), Value::Hash(hash)) => hash.set(field, value, true),
+            (Self::Set(SetChange::Add { member }), Value::Set(set)) => set.keep(member, true),
+            (Self::SortedSet(SortedSetChange::Put { member, score }), Value::SortedSet(set)) => {
+                set.keep(member, score, true);
+            }
+            (_, value) => self.apply(value),
+        }
+    }
 }
 
 impl Value {
@@ -296,6 +308,13 @@ impl Open<'_> {
     pub fn change(&mut self, change: &Change<'_>) {
         parts::follow(self.leaving, self.key, self.value.as_ref(), change);
         change.apply(self.value);
+        self.is_changed = true;
+    }
+
+    /// The same, where the change brings a member or a field that it is known to lack.
+    pub fn add(&mut self, change: &Change<'_>) {
+        parts::follow(self.leaving, self.key, self.value.as_ref(), change);
+        change.apply_new(self.value);
         self.is_changed = true;
     }
 

@@ -50,6 +50,8 @@ struct Table {
     fields: Members<Shelves<Field>>,
     /// Of all names and values.
     bytes: usize,
+    /// Of the names alone.
+    name_bytes: usize,
 }
 
 impl Table {
@@ -59,11 +61,20 @@ impl Table {
         Some((index, Field::parts(self.fields.get(index)?).1))
     }
 
+    fn with_room(fields: usize) -> Self {
+        Self { fields: Members::with_room(fields), ..Self::default() }
+    }
+
+    /// Adds a field that it lacks.
+    fn push(&mut self, name: &[u8], value: Item<'_>) {
+        self.bytes += name.len() + value.len();
+        self.name_bytes += name.len();
+        self.fields.push(Field::string(name, value));
+    }
+
     fn set(&mut self, name: &[u8], value: Item<'_>) {
         let Some((index, old)) = self.find(name).map(|(index, old)| (index, old.len())) else {
-            self.bytes += name.len() + value.len();
-            self.fields.push(Field::string(name, value));
-            return;
+            return self.push(name, value);
         };
         self.bytes = self.bytes + value.len() - old;
         match self.fields.get(index).filter(|_| old == value.len() && !value.is_long()) {
@@ -75,6 +86,7 @@ impl Table {
     fn delete(&mut self, name: &[u8]) {
         if let Some((index, value)) = self.find(name) {
             self.bytes -= name.len() + value.len();
+            self.name_bytes -= name.len();
             self.fields.swap_remove(index);
         }
     }
@@ -121,12 +133,11 @@ impl Hash {
     /// An empty one that is kept so, as long as what comes into it allows; that will be so many fields.
     #[must_use]
     pub fn in_form(form: u8, fields: usize) -> Self {
-        let form = match form {
-            0 => Form::default(),
-            _ if fits_flat(fields, 0) => Form::Flat(Packed::default()),
-            _ => Form::Table(Box::new(Table { fields: Members::with_room(fields), bytes: 0 })),
-        };
-        Self { form, deadlines: None }
+        match form {
+            0 => Self::default(),
+            _ if fits_flat(fields, 0) => Self::table(),
+            _ => Self { form: Form::Table(Box::new(Table::with_room(fields))), deadlines: None },
+        }
     }
 
     /// Hides the fields whose deadline lies before `now_ms`, and no other.
@@ -186,6 +197,7 @@ impl Hash {
         let is_flat = matches!(self.form, Form::Flat(_));
         let items = match &mut self.form {
             Form::Packed(items) | Form::Flat(items) => items,
+            Form::Table(table) if is_new => return table.push(field, value),
             Form::Table(table) => return table.set(field, value),
         };
         let index = if is_new { None } else { items.as_ref().position::<2>(field) };
@@ -208,8 +220,8 @@ impl Hash {
 
     /// Becomes a table, in the same order.
     fn unpack(&mut self) {
-        let mut table = Box::<Table>::default();
-        self.view().all().for_each(|(field, value)| table.set(&field, value));
+        let mut table = Box::new(Table::with_room(self.view().total()));
+        self.view().all().for_each(|(field, value)| table.push(&field, value));
         self.form = Form::Table(table);
     }
 

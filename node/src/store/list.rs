@@ -9,6 +9,7 @@ use super::allocator::roomy;
 use super::block::BlockRef;
 use super::blocks::{BLOCK_BYTES, Blocks, fill};
 use super::collection::Collection;
+use super::extent::Extent;
 use super::gather::{Mover, Scattered};
 use super::item::Item;
 use super::packed::{Packed, PackedRef, Word, text_bytes};
@@ -94,6 +95,15 @@ enum FormRef<'a> {
     Blocks(&'a Blocks),
 }
 
+/// Where some items that follow each other lie in a list, and in its copies while none is changed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Span {
+    block: usize,
+    /// Items of that block before them.
+    offset: usize,
+    len: usize,
+}
+
 impl<'a> From<PackedRef<'a>> for ListRef<'a> {
     fn from(items: PackedRef<'a>) -> Self {
         Self(FormRef::Packed(items))
@@ -149,13 +159,31 @@ impl<'a> ListRef<'a> {
         packed.into_iter().chain(row.into_iter().flatten())
     }
 
-    /// The items with these indexes, as far as they are there, block by block.
-    pub fn blocks_of(self, indexes: Range<usize>) -> impl Iterator<Item = BlockRef<'a>> {
-        let (first, mut offset) = match self.0 {
+    /// Finds the items with these indexes; O(N) with N blocks to the nearer end.
+    #[must_use]
+    pub fn span(self, indexes: Range<usize>) -> Span {
+        let (block, offset) = match self.0 {
             FormRef::Packed(_) => (0, indexes.start),
             FormRef::Blocks(blocks) => blocks.locate(indexes.start),
         };
-        let mut left = indexes.len();
+        Span { block, offset, len: indexes.len() }
+    }
+
+    /// Of those, by the whole blocks in which they lie.
+    #[must_use]
+    pub fn extent(self, span: Span) -> Extent {
+        let mut left = span.offset + span.len;
+        let blocks = self.blocks(span.block).take_while(|block| {
+            let is_needed = left > 0;
+            left = left.saturating_sub(block.len());
+            is_needed
+        });
+        Extent { items: span.len, bytes: blocks.map(|block| block.packed.bytes().len()).sum() }
+    }
+
+    /// Those, as far as they are there, block by block.
+    pub fn blocks_of(self, span: Span) -> impl Iterator<Item = BlockRef<'a>> {
+        let Span { block: first, mut offset, len: mut left } = span;
         self.blocks(first).map_while(move |block| {
             let block = (left > 0).then(|| block.tail(std::mem::take(&mut offset)).front(left))?;
             left -= block.len();
@@ -165,7 +193,7 @@ impl<'a> ListRef<'a> {
 
     /// The items from index `start` on.
     pub fn items_from(self, start: usize) -> impl Iterator<Item = Item<'a>> {
-        self.blocks_of(start..self.len()).flat_map(BlockRef::iter)
+        self.blocks_of(self.span(start..self.len())).flat_map(BlockRef::iter)
     }
 
     /// The items, in order; from either end.

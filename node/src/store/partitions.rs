@@ -186,7 +186,7 @@ impl Store {
         self.try_lock_unmarked(id).map(|partition| self.held(id, partition))
     }
 
-    /// The ledger's own look, which leaves no mark; false if somebody has the lock.
+    /// A look that leaves no mark in the ledger; false if somebody has the lock.
     #[inline]
     pub(super) fn try_look(&self, id: PartitionId, look: impl FnOnce(&Partition)) -> bool {
         self.try_lock_unmarked(id).map(|partition| look(&partition)).is_some()

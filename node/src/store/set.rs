@@ -258,7 +258,7 @@ impl Set {
 
     /// Becomes a table that is not flat, in the same order.
     fn unpack(&mut self) {
-        let mut table = Box::<Table>::default();
+        let mut table = Box::new(Table::with_room(self.view().len()));
         self.view()
             .iter()
             .for_each(|member| table.add(Item::Plain(member.spelled(&mut itoa::Buffer::new())), true));

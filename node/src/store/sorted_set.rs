@@ -167,9 +167,9 @@ impl Table {
         Some((index, Scored::pair(self.members.get(index)?).1))
     }
 
-    fn put(&mut self, item: Item<'_>, score: Score) {
+    fn put(&mut self, item: Item<'_>, score: Score, is_new: bool) {
         let member = item.bytes();
-        let index = match self.find(member) {
+        let index = match if is_new { None } else { self.find(member) } {
             Some((_, old)) if old == score => return,
             Some((index, old)) => {
                 self.approach(index, old, member)
@@ -284,7 +284,7 @@ impl SortedSet {
             self.unpack();
         }
         if let Form::Table(table) = &mut self.0 {
-            table.put(item, score);
+            table.put(item, score, is_new);
         }
     }
 

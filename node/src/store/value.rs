@@ -11,6 +11,7 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 
 use super::allocator::fitting;
 use super::collection::Collection;
+use super::extent::Extent;
 use super::hash::{Hash, HashRef};
 use super::integer;
 use super::list::{List, ListRef};
@@ -230,6 +231,12 @@ impl<'a> ValueRef<'a> {
             Self::Set(set) => set.len(),
             Self::SortedSet(set) => set.len(),
         }
+    }
+
+    /// So many of them, as long as they are on average.
+    #[must_use]
+    pub fn extent(self, items: usize) -> Extent {
+        Extent::even(items, self.copied_bytes_each())
     }
 
     /// Bytes that are copied to answer with one of them, on average: long ones of hashes and lists are held.

@@ -62,5 +62,5 @@ command_ids! {
     Korum, KorumMap, KorumStatus, KorumExplain, KorumPlan, KorumDrain, KorumForget, KorumReplication,
     KorumWeight, KorumSet, KorumReplace, KorumCompact, KorumLoad, KorumHotkeys, KorumBigkeys, KorumMetrics, KorumReformQuorum, KorumConsistency, KorumSafeToStop, KorumPeer, KorumPart, KorumClear, KorumExport, KorumWatch, KorumExec,
     KorumExecRo, KorumReady, KorumEval, KorumEvalRo, KorumFCall, KorumFCallRo, KorumLibraries, KorumChangeLibraries,
-    KorumScript, KorumHelp,
+    KorumScript, KorumVacant, KorumHelp,
 }

@@ -84,6 +84,8 @@ commands! {
         "Changes the libraries of functions; internal";
     KorumScript "korum|script" -3 [] [] "0.1.0" "O(N) with N digests"
         "Asks a node what it knows of scripts; internal";
+    KorumVacant "korum|vacant" -3 [] [] "0.1.0" "O(N) with N partitions"
+        "Asks a node which of its partitions have no keys; internal";
     KorumHelp "korum|help" 2 [LOADING STALE] [] "0.1.0" "O(1)"
         "Describes the subcommands";
 }

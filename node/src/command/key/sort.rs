@@ -150,7 +150,7 @@ fn seen<'c>(call: &'c Call<'_>, pattern: &[u8], item: StringRef<'c>) -> Option<C
 fn items(value: ValueRef<'_>, places: Range<usize>) -> Box<dyn Iterator<Item = StringRef<'_>> + '_> {
     match value {
         ValueRef::List(list) => {
-            Box::new(list.blocks_of(places).flat_map(|block| block.words().map(Into::into)))
+            Box::new(list.blocks_of(list.span(places)).flat_map(|block| block.words().map(Into::into)))
         }
         ValueRef::Set(set) => Box::new(set.iter().skip(places.start).take(places.len())),
         ValueRef::SortedSet(set) => match set.walk_packed(places.clone(), false) {

@@ -53,6 +53,49 @@ fn long_values_count_among_many_short_ones() {
 }
 
 #[test]
+fn a_stretch_of_long_items_counts_however_short_the_others_are() {
+    let (mut bench, long) = (bench(), "v".repeat(20_000));
+    let short = ["rpush l", "zadd z", "hset h"].map(|add| format!("{add}{}", numbers(MANY, 2)));
+    let entries = (1..=MANY).map(|at| format!("xadd x {at} f v"));
+    let adds = (100_001..=100_256).flat_map(|at| {
+        [
+            "rpush l ".to_owned(),
+            format!("zadd z {at} {at}"),
+            format!("hset h {at} "),
+            format!("xadd x {at} f "),
+        ]
+    });
+    let groups = ["xgroup create x late 100000", "xgroup create x early 0"].map(String::from);
+    bench.fill(short.into_iter().chain(entries).chain(adds.map(|add| add + &long)).chain(groups));
+    let named: String = (100_001..=100_256).map(|at| format!(" {at}")).collect();
+    assert_pairs(
+        &bench,
+        &[
+            ("rpop l 256", "lpop l 256"),
+            ("lmpop 1 l right count 256", "lmpop 1 l left count 256"),
+            ("zpopmax z 256", "zpopmin z 256"),
+            ("bzmpop 0 1 z max count 256", "bzmpop 0 1 z max"),
+            ("zrangestore t z 0 255 rev", "zrangestore t z 0 255"),
+            ("xread count 256 streams x 100000", "xread count 256 streams x 0"),
+            (
+                "xreadgroup group late c count 256 streams x >",
+                "xreadgroup group early c count 256 streams x >",
+            ),
+            (&format!("hmget h{named}"), &format!("hmget h{}", numbers(256, 1))),
+        ],
+    );
+    bench.puts_off = true;
+    for (later, now) in [
+        ("lrange l -256 -1", "lrange l 0 255"),
+        ("zrevrange z 0 255", "zrange z 0 255"),
+        ("xrevrange x + - count 256", "xrange x - + count 256"),
+    ] {
+        assert!(bench.words(later).len() > 256 * long.len() && bench.has_put_off, "{later}");
+        assert!(bench.words(now).starts_with("*256|") && !bench.has_put_off, "{now}");
+    }
+}
+
+#[test]
 fn what_multiplies_a_short_request_counts() {
     let mut bench = bench();
     bench.words(&format!("rpush list{}", numbers(1000, 1)));

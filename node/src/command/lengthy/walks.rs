@@ -35,7 +35,7 @@ pub fn trim_nanos(stream: &Stream, trim: Trim) -> usize {
     let each = freeing_each(stream.item_bytes(), stream.len() as usize);
     let entries = match trim.until {
         Until::Length(most) => stream.len().saturating_sub(most) as usize,
-        Until::Id(id) => stream.most_between(StreamId::MIN, id, LENGTHY_NANOS.div_ceil(each)),
+        Until::Id(id) => stream.extent(StreamId::MIN, id, LENGTHY_NANOS.div_ceil(each), false).items,
     };
     each * if trim.limit == 0 { entries } else { entries.min(trim.limit as usize) }
 }

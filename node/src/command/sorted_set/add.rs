@@ -93,13 +93,16 @@ fn add(call: &mut Call<'_>, mut options: Options) -> Result<(), Stop> {
     let args = call.args;
     let (added, changed, last) = call.edit(place, Kind::SortedSet, |set| {
         let (mut added, mut changed, mut last) = (0, 0, None);
-        let mut members = Named::of_pairs(args, first + 1);
+        let (mut members, mut newcomers) = (Named::of_pairs(args, first + 1), set.newcomers(args.len()));
         while let Some(index) = set.next(&mut members) {
             let (given, member) = (number::parse(&args[index - 1])?, &args[index]);
-            let old = set.view::<SortedSet>().score(member);
+            let old = if newcomers.is_new(member) { None } else { set.view::<SortedSet>().score(member) };
             last = options.score(old.map(Score::get), given)?;
             let Some(score) = last.and_then(Score::new).filter(|score| old != Some(*score)) else { continue };
-            set.change(Change::SortedSet(SortedSetChange::Put { member: member.into(), score }));
+            set.bring(
+                Change::SortedSet(SortedSetChange::Put { member: member.into(), score }),
+                old.is_none(),
+            );
             added += i64::from(old.is_none());
             changed += 1;
         }

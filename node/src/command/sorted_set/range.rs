@@ -11,7 +11,7 @@ use crate::command::args::{integer, is};
 use crate::command::{Call, SYNTAX_ERROR, Stop, reply_string};
 use crate::store::keyspace::Place;
 use crate::store::picks::{Pick, Picks};
-use crate::store::{Classes, Collection, SortedSet, SortedSetRef, Value, ValueRef};
+use crate::store::{Classes, Collection, Extent, SortedSet, SortedSetRef, Value, ValueRef};
 
 /// What a command of this kind fixes; `None` where its options say it.
 #[derive(Clone, Copy)]
@@ -148,7 +148,8 @@ fn answer(call: &mut Call<'_>, id: CommandId) {
         let (place, downwards, with_scores) = (call.place(1), request.downwards, request.with_scores);
         let set = call.read_whole::<SortedSet>(place)?;
         let ranks = set.found.map_or(0..0, |set| request.ranks(set));
-        set.answer(ranks.len(), move |set, reply| {
+        let extent = set.found.map(|set| set.extent(ranks.clone())).unwrap_or_default();
+        set.answer_from(extent, SortedSet::shared, move |set, reply| {
             let layout = Layout::of(reply, with_scores);
             layout.open(reply, ranks.len());
             let Some(set) = set else { return };
@@ -229,9 +230,9 @@ pub fn zremrangebylex(call: &mut Call<'_>) {
     remove_range(call, By::Name, "zremrangebylex");
 }
 
-/// How many members of this set a command would read, store or remove.
-pub(in crate::command) fn members_of(id: CommandId, args: &Args<'_>, set: SortedSetRef<'_>) -> usize {
-    Request::parse(args, id).map_or(0, |request| request.ranks(set).len())
+/// The members of this set that a command would read, store or remove.
+pub(in crate::command) fn members_of(id: CommandId, args: &Args<'_>, set: SortedSetRef<'_>) -> Extent {
+    Request::parse(args, id).map(|request| set.extent(request.ranks(set))).unwrap_or_default()
 }
 
 fn remove_range(call: &mut Call<'_>, by: By, event: &'static str) {

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use bytes::BytesMut;
 use korum_protocol::limits::BULK_BYTES_MAX;
-use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
+use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter};
 
 use super::{again, change, group_again, ids, no_group, quoted, reply_entry, reply_id, see};
 use crate::command::args::is;
@@ -18,7 +18,7 @@ use crate::store::{Stream, integer};
 /// How many entries `XAUTOCLAIM` looks at for each that it may return.
 pub(super) const ATTEMPTS_FACTOR: u64 = 10;
 /// How many it may return without `COUNT`, as in Redis.
-pub(super) const AUTO_COUNT: i64 = 100;
+const AUTO_COUNT: u64 = 100;
 
 struct Claim {
     ids: Vec<StreamId>,
@@ -159,34 +159,46 @@ pub fn xclaim(call: &mut Call<'_>) {
     });
 }
 
+/// What stands behind the start of `XAUTOCLAIM`.
+pub(super) struct AutoOptions {
+    /// The most entries that it takes.
+    pub(super) count: u64,
+    just_id: bool,
+}
+
+impl AutoOptions {
+    pub(super) fn parse(args: &Args<'_>) -> Result<Self, Stop> {
+        let (mut options, mut index) = (Self { count: AUTO_COUNT, just_id: false }, 6);
+        while let Some(option) = args.get(index) {
+            match args.get(index + 1) {
+                Some(number) if is(option, "count") => {
+                    let count = integer::parse(number).filter(|count| (1..=i64::MAX / 16).contains(count));
+                    options.count = count.ok_or("ERR COUNT must be > 0")?.unsigned_abs();
+                    index += 2;
+                }
+                _ if is(option, "justid") => {
+                    options.just_id = true;
+                    index += 1;
+                }
+                _ => return Err(SYNTAX_ERROR.into()),
+            }
+        }
+        Ok(options)
+    }
+}
+
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
 pub fn xautoclaim(call: &mut Call<'_>) {
     call.answer(|call| {
         let min_idle_ms =
             integer::parse(call.arg(4)).ok_or("ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
         let start = ids::start(call.arg(5))?;
-        let (mut count, mut just_id, mut index) = (AUTO_COUNT, false, 6);
-        while let Some(option) = call.args.get(index) {
-            match call.args.get(index + 1) {
-                Some(number) if is(option, "count") => {
-                    let most = i64::MAX / 16;
-                    count = integer::parse(number)
-                        .filter(|count| (1..=most).contains(count))
-                        .ok_or("ERR COUNT must be > 0")?;
-                    index += 2;
-                }
-                _ if is(option, "justid") => {
-                    just_id = true;
-                    index += 1;
-                }
-                _ => return Err(SYNTAX_ERROR.into()),
-            }
-        }
+        let AutoOptions { count, just_id } = AutoOptions::parse(&call.args)?;
         let (place, key, group, consumer) = (call.place(1), call.arg(1), call.arg(2), call.arg(3));
         if call.read_collection::<Stream>(place)?.is_none_or(|stream| stream.group(group).is_none()) {
             return Err(no_group(key, group));
         }
-        let found = idle_entries(call, place, start, min_idle_ms, count as u64);
+        let found = idle_entries(call, place, start, min_idle_ms, count);
         call.room_for_records(found.claimed.len())?;
         let now_ms = call.now_ms;
         let is_active = !found.claimed.is_empty();

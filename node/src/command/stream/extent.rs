@@ -6,15 +6,15 @@
 use korum_protocol::command::CommandId;
 use korum_protocol::resp::Args;
 
-use super::claim::{ATTEMPTS_FACTOR, AUTO_COUNT};
+use super::claim::{ATTEMPTS_FACTOR, AutoOptions};
 use super::ids;
 use super::info::FULL_COUNT;
 use super::read::Request;
 use super::trim::Options;
 use crate::command::LENGTHY_ITEMS;
 use crate::command::args::is;
-use crate::store::xstream::{Group, StreamId, Trim};
-use crate::store::{Stream, integer};
+use crate::store::xstream::{Group, Trim};
+use crate::store::{Extent, Stream, ValueRef, integer};
 
 /// Pending entries that are passed over in the time in which one is answered with.
 const PASSED_AS_ONE: usize = 5;
@@ -22,20 +22,21 @@ const PASSED_AS_ONE: usize = 5;
 const ATTEMPT_RECORDS: usize = 4;
 
 /// Entries, also pending ones, that a command looks at of the stream of the key at an argument: at most, and not many more.
-pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> usize {
+pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, stream: &Stream) -> Extent {
     use CommandId::*;
     let number = |at| number(args, at);
     let pending = |consumer| pending(args.get(at + 1).and_then(|name| stream.group(name)), consumer);
-    match id {
+    let entries = match id {
         XRange | XRevRange => {
             let (first, second) = if id == XRange { (2, 3) } else { (3, 2) };
             let ends = ids::start(&args[first]).ok().zip(ids::end(&args[second]).ok());
-            ends.map_or(0, |(start, end)| stream.most_between(start, end, limit(args, 5)))
+            let extent = |(start, end)| stream.extent(start, end, limit(args, 5), id == XRevRange);
+            return ends.map(extent).unwrap_or_default();
         }
         XRead | XReadGroup => {
             let request = Request::parse(args, id == XReadGroup).ok();
             let read = |request: Request<'_>| read(&request, args.get(at + request.streams)?, stream);
-            request.and_then(read).unwrap_or(0)
+            return request.and_then(read).unwrap_or_default();
         }
         XPending if args.get(3).is_some_and(|word| is(word, "idle")) => {
             let pending = pending(args.get(8));
@@ -47,7 +48,8 @@ pub(in crate::command) fn entries_of(id: CommandId, args: &Args<'_>, at: usize, 
         // Without `FULL`, the first and the last.
         XInfoStream => (stream.len() as usize).min(full_count(args).unwrap_or(2)),
         _ => 0,
-    }
+    };
+    ValueRef::Stream(stream).extent(entries)
 }
 
 /// The same of its groups, their consumers, what is told of those, and pending entries that are only tried; their time does
@@ -78,8 +80,7 @@ pub(in crate::command) fn records_of(id: CommandId, args: &Args<'_>, at: usize, 
 
 /// How many entries `XAUTOCLAIM` takes at most.
 fn claim_count(args: &Args<'_>) -> usize {
-    let option = (6..args.len()).rfind(|&at| is(&args[at], "count"));
-    option.map_or(Some(AUTO_COUNT as usize), |at| number(args, at + 1)).unwrap_or(0)
+    AutoOptions::parse(args).map_or(0, |options| options.count as usize)
 }
 
 /// How long the lists of `XINFO STREAM` are at most, if it says `FULL`.
@@ -110,12 +111,15 @@ fn pending(group: Option<&Group>, consumer: Option<&[u8]>) -> usize {
 }
 
 /// What is read from an id on.
-fn read(request: &Request<'_>, id: &[u8], stream: &Stream) -> Option<usize> {
+fn read(request: &Request<'_>, id: &[u8], stream: &Stream) -> Option<Extent> {
     let limit = request.most();
     let after = match request.group {
         Some((group, _)) if id == b">" => stream.group(group)?.last_id,
-        Some((group, consumer)) => return Some(pending(stream.group(group), Some(consumer)).min(limit)),
+        Some((group, consumer)) => {
+            let entries = pending(stream.group(group), Some(consumer)).min(limit);
+            return Some(ValueRef::Stream(stream).extent(entries));
+        }
         None => ids::strict(id, 0).ok()?,
     };
-    (after < stream.last_id()).then(|| stream.most_between(after, StreamId::MAX, limit))
+    (after < stream.last_id()).then(|| stream.extent_after(after, limit))
 }

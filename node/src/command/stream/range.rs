@@ -51,9 +51,9 @@ fn range(call: &mut Call<'_>, is_back: bool) {
             Some(_) => 0,
         };
         let limit = if count == 0 { usize::MAX } else { count };
-        let most = stream.found.map_or(0, |stream| stream.most_between(start, end, limit));
+        let extent = stream.found.map(|stream| stream.extent(start, end, limit, is_back)).unwrap_or_default();
         let share = |stream: &Stream| Some(stream.excerpt(start, end, limit, is_back));
-        stream.answer_from(most, share, move |stream, reply| match stream {
+        stream.answer_from(extent, share, move |stream, reply| match stream {
             None => reply.array(0),
             Some(stream) if is_back => reply_entries(reply, stream.range_back(start, end), count),
             Some(stream) => reply_entries(reply, stream.range(start, end), count),

@@ -136,7 +136,7 @@ impl<'a> Request<'a> {
         let (group, most) = (stream.group(group)?, self.most());
         Some(match from {
             Start::New if self.no_ack => 0,
-            Start::New => stream.most_between(group.last_id, StreamId::MAX, most),
+            Start::New => stream.extent_after(group.last_id, most).items,
             Start::After(after) => group.consumer(consumer)?.pending_from(after).take(most).count(),
         })
     }

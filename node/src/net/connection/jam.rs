@@ -256,7 +256,7 @@ impl Connection {
     fn tell_spooled(&mut self) {
         let in_session = if self.socket.is_flushed() { 0 } else { UNFLUSHED_BYTES_MAX };
         let (requests, replies) = (self.jam.unread.bytes(), self.jam.unsent.own_bytes() + in_session);
-        self.place.client.set_spooled(Spooled { requests, replies }, self.node.clock().now());
+        self.place.client.set_spooled(Spooled { requests, replies }, || self.node.clock().now());
         if replies == 0 {
             self.place.client.set_shared_bytes(0);
         }

@@ -21,7 +21,7 @@ use crate::command::pubsub;
 use crate::dispatch::keyless::{self, Asker};
 use crate::dispatch::transaction;
 use crate::dispatch::{
-    Caller, admit, at_once, functions, rights, scripts, short, slices, subscriptions, track,
+    Caller, admit, at_once, functions, keys, rights, scripts, short, slices, subscriptions, track,
 };
 use crate::env::Tick;
 use crate::executor::worker_number;
@@ -304,7 +304,10 @@ impl Connection {
             }
             // The replies before it are written first: its client may need them to end the wait.
             Ok(spec) if waits_for_others(spec, args) && !self.batch.is_empty() => Fate::Left(After::Continue),
-            Ok(spec) if runs_between(spec, args, caller, &self.session) => {
+            Ok(spec)
+                if runs_between(spec, args, caller, &self.session)
+                    || keys::is_sparse_scan(&self.node, spec, args, caller) =>
+            {
                 Fate::Left(After::Alone(spec, length))
             }
             Ok(spec)

@@ -51,7 +51,7 @@ pub(super) fn put(out: &mut BytesMut, value: ValueRef<'_>) {
         }
         ValueRef::List(list) => {
             head(out, Kind::List, 0, list.len());
-            for block in list.blocks_of(0..list.len()) {
+            for block in list.blocks_of(list.span(0..list.len())) {
                 block.words().for_each(|item| put_string(out, item.into()));
             }
         }

@@ -45,6 +45,7 @@ proptest! {
         prop_assert!(hash.view().iter().enumerate().all(|(at, pair)| hash.view().nth(at) == Some(pair)));
         if let Form::Table(table) = hash.form {
             prop_assert_eq!(table.bytes, model.iter().map(|(field, value)| field.len() + value.len()).sum::<usize>());
+            prop_assert_eq!(table.name_bytes, model.keys().map(|field| field.len()).sum::<usize>());
         }
     }
 

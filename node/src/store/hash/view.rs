@@ -249,6 +249,12 @@ impl<'a> HashRef<'a> {
         }
     }
 
+    /// Bytes of all fields without their values; of a small one, with them.
+    #[must_use]
+    pub fn name_bytes(self) -> usize {
+        if let FormRef::Table(table) = self.form { table.name_bytes } else { self.text_bytes() }
+    }
+
     /// What `OBJECT ENCODING` answers.
     #[must_use]
     pub fn encoding(self) -> &'static str {

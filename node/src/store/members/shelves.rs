@@ -130,6 +130,19 @@ impl Joined {
         at.checked_sub(1).map_or(0, |before| self.ends[before].into())..self.ends[at].into()
     }
 
+    /// Does a string fit behind so many, with no change of its allocation? The last one may leave room to be given back.
+    #[inline]
+    fn has_room(&self, count: usize, new: &[u8]) -> bool {
+        count + 1 < SHELF_ITEMS && self.bytes.len() + new.len() <= self.bytes.capacity()
+    }
+
+    /// Puts one there.
+    #[inline]
+    fn push(&mut self, count: usize, new: &[u8]) {
+        self.bytes.extend_from_slice(new);
+        self.ends[count..].fill(self.bytes.len() as u16);
+    }
+
     /// Makes the string at a place another; `is_full`: it has all of its strings then.
     fn set(&mut self, at: usize, new: &[u8], is_full: bool) {
         let (old, end) = (self.place(at), self.bytes.len());
@@ -259,8 +272,14 @@ impl<L: Layout> Block for Shelves<L> {
             reserve_one(&mut self.row);
             self.row.push(Shelf::Joined(Joined::default()));
         }
+        let at = self.count();
         self.len += 1;
-        self.put(self.count() - 1, Some(item));
+        match (self.row.last_mut(), item.short()) {
+            (Some(Shelf::Joined(joined)), Some(short)) if joined.has_room(at % SHELF_ITEMS, short) => {
+                joined.push(at % SHELF_ITEMS, short);
+            }
+            _ => drop(self.put(at, Some(item))),
+        }
     }
 
     fn take_last(&mut self) -> Option<Loose> {

@@ -9,6 +9,7 @@ use either::Either::{Left, Right};
 
 use super::{Form, Pair, Scored, SortedSet, Table, score_of, spelled};
 use crate::store::collection::{Collection, Scan};
+use crate::store::extent::Extent;
 use crate::store::item::Item;
 use crate::store::near;
 use crate::store::packed::{PackedRef, Word};
@@ -151,7 +152,19 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// The same of one that is packed, with its members as they stand there.
+    /// Of the members of ranks that there are.
+    #[must_use]
+    pub fn extent(self, ranks: Range<usize>) -> Extent {
+        let even = ValueRef::SortedSet(self).extent(ranks.len());
+        let length = |at| {
+            self.walk(ranks.start + at..ranks.start + at + 1, false)
+                .next()
+                .map_or(0, |(member, _)| member.len())
+        };
+        if self.is_table() { even.sampled(length) } else { even }
+    }
+
+    /// As [`Self::walk`] in one that is packed, with its members as they stand there.
     pub fn walk_packed(
         self,
         ranks: Range<usize>,

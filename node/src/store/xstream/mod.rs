@@ -8,10 +8,11 @@
 
 use super::allocator::fitting;
 use super::collection::Collection;
+use super::extent::Extent;
 use super::gather::{Mover, Scattered};
 use super::ordered::Ordered;
 use super::value::ValueRef;
-use std::iter::Chain;
+use std::iter::{Chain, from_fn};
 use std::option::IntoIter;
 use std::sync::Arc;
 
@@ -201,12 +202,38 @@ impl Stream {
         (start <= end).then(|| self.blocks.range(from..=end)).into_iter().flatten()
     }
 
-    /// No fewer entries than there are from `start` to `end`, and hardly more than are in as many full blocks; or
-    /// `limit`, if that is less.
+    /// Of those, the ones with the first `limit` entries of the range, or the last if it `is_back`; the nearest first.
+    fn blocks_for(
+        &self,
+        start: StreamId,
+        end: StreamId,
+        limit: usize,
+        is_back: bool,
+    ) -> impl Iterator<Item = &(StreamId, Arc<Block>)> {
+        let (mut all, mut sure) = (self.blocks_of(start, end), 0);
+        let nearest = from_fn(move || if is_back { all.next_back() } else { all.next() });
+        nearest.filter(move |(_, block)| start <= block.last).take_while(move |(first, block)| {
+            let is_needed = sure < limit;
+            // Nothing of one that reaches beyond the range may be in it.
+            sure += if start <= *first && block.last <= end { usize::from(block.len) } else { 0 };
+            is_needed
+        })
+    }
+
+    /// Of the first `limit` entries from `start` to `end`, or the last if it `is_back`: no less than they are, and by no more
+    /// than two blocks.
     #[must_use]
-    pub fn most_between(&self, start: StreamId, end: StreamId, limit: usize) -> usize {
-        let mut lengths = self.blocks_of(start, end).map(|(_, block)| usize::from(block.len));
-        lengths.try_fold(0, |sum, length| Some(sum + length).filter(|sum| *sum < limit)).unwrap_or(limit)
+    pub fn extent(&self, start: StreamId, end: StreamId, limit: usize, is_back: bool) -> Extent {
+        self.blocks_for(start, end, limit, is_back).fold(Extent::default(), |sum, (_, block)| Extent {
+            items: limit.min(sum.items + usize::from(block.len)),
+            bytes: sum.bytes + block.bytes(),
+        })
+    }
+
+    /// The same of the first `limit` entries behind an id.
+    #[must_use]
+    pub fn extent_after(&self, id: StreamId, limit: usize) -> Extent {
+        id.next().map(|start| self.extent(start, StreamId::MAX, limit, false)).unwrap_or_default()
     }
 
     /// Bytes of all entries.
@@ -219,12 +246,8 @@ impl Stream {
     /// read while others change the rest.
     #[must_use]
     pub fn excerpt(&self, start: StreamId, end: StreamId, limit: usize, is_back: bool) -> Self {
-        let (mut all, mut blocks, mut entries) = (self.blocks_of(start, end), Ordered::default(), 0);
-        while entries < limit
-            && let Some((first, block)) = if is_back { all.next_back() } else { all.next() }
-        {
-            // Nothing of the nearest block may be in the range.
-            entries += if blocks.is_empty() { 0 } else { usize::from(block.len) };
+        let mut blocks = Ordered::default();
+        for (first, block) in self.blocks_for(start, end, limit, is_back) {
             blocks.insert(*first, Arc::clone(block));
         }
         Self { blocks, ..Self::default() }

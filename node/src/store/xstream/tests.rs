@@ -179,6 +179,12 @@ impl Model {
             assert!(first.range(start, end).map(owned).take(limit).eq(found.iter().take(limit).cloned()));
             assert!(last.range_back(start, end).map(owned).take(limit).eq(back.iter().take(limit).cloned()));
             assert!(first.blocks().max(last.blocks()) <= limit + 1);
+            for is_back in [false, true] {
+                let (told, there) = (stream.extent(start, end, limit, is_back).items, found.len().min(limit));
+                assert!(
+                    (there..=limit.min(there + 2 * usize::from(block::BLOCK_ENTRIES_MAX))).contains(&told)
+                );
+            }
         }
         assert!(back.iter().rev().eq(expected.iter()));
         assert!(expected.first().is_none_or(|(id, _)| stream.get(*id).is_some()));
