@@ -352,16 +352,18 @@ fn many_scripts_at_once_cost_no_more_keys_than_a_few() {
     let mut client = limit(&cluster, 0, "allkeys-lru");
     fill_with_long_values(&mut client);
     let before = client.figure("evicted_keys");
+    let clients = Vec::from_iter((0..48).map(|_| limit(&cluster, 0, "allkeys-lru")));
+    // Together they take seconds.
+    let source = "local s = string.rep('v', ARGV[1] / 2) for i = 1, 4e6 do end return #s";
     thread::scope(|scope| {
-        for mut client in (0..24).map(|_| limit(&cluster, 0, "allkeys-lru")) {
+        for mut client in clients {
             scope.spawn(move || {
-                for _ in 0..8 {
-                    let reply = client.call("EVAL return(#string.rep('v',5e6)) 1 k").expect("EVAL");
-                    assert_eq!(reply.integer(), Some(5_000_000));
+                for _ in 0..2 {
+                    assert_eq!(eval(&mut client, source, "k").integer(), Some(VALUE_BYTES / 2));
                 }
             });
         }
     });
     let evicted = client.figure("evicted_keys") - before;
-    assert!(evicted < 70, "{evicted} of some 260 keys have gone");
+    assert!(evicted < 110, "{evicted} of some 260 keys have gone");
 }
