@@ -315,11 +315,11 @@ impl<'a> Call<'a> {
     /// Changes the collection of a key, which the caller has looked at: it is of this kind, or missing. A missing one is
     /// created; one that becomes empty is removed.
     fn edit<R>(&mut self, place: Place<'_>, kind: Kind, edit: impl FnOnce(&mut Edit<'_, '_>) -> R) -> R {
-        let is_new = self.effects.notices.wants(Classes::NEW) && !self.keyspace.contains(place.key);
+        let is_new_key = self.effects.notices.wants(Classes::NEW) && !self.keyspace.contains(place.key);
         let (effects, source, mut garbage) = (&mut *self.effects, self.source, Garbage::default());
         self.keyspace.tick(seconds(self.now_ms));
         let result = self.keyspace.open_collection(place, kind, &mut garbage, |open| {
-            edit(&mut Edit { open, effects, reply: self.reply.reborrow(), source, place, is_new })
+            edit(&mut Edit { open, effects, reply: self.reply.reborrow(), source, place, is_new_key })
         });
         self.effects.garbage_mut().absorb(&mut garbage);
         result
@@ -374,7 +374,7 @@ struct Edit<'e, 'o> {
     reply: ReplyWriter<'e>,
     source: &'e Source,
     place: Place<'e>,
-    is_new: bool,
+    is_new_key: bool,
 }
 
 impl Edit<'_, '_> {
@@ -389,23 +389,23 @@ impl Edit<'_, '_> {
     }
 
     fn change(&mut self, change: Change<'_>) {
+        self.bring(change, false);
+    }
+
+    /// The same, as [`Open::bring`].
+    fn bring(&mut self, change: Change<'_>, is_new: bool) {
         change.held(self.source, |change| {
-            self.apply(&change);
+            self.apply(&change, is_new);
             self.effects.change_from(self.place, change, self.source);
         });
     }
 
     /// The same, where the caller notes the effect.
-    fn apply(&mut self, change: &Change<'_>) {
-        self.announce();
-        self.open.change(change);
-    }
-
-    /// Before the first change of a key that was not there.
-    fn announce(&mut self) {
-        if std::mem::take(&mut self.is_new) {
+    fn apply(&mut self, change: &Change<'_>, is_new: bool) {
+        if std::mem::take(&mut self.is_new_key) {
             self.effects.notices.add(Classes::NEW, "new", self.place.key);
         }
+        self.open.bring(change, is_new);
     }
 }
 

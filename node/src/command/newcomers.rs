@@ -5,7 +5,6 @@
 //! Not here: how names are told apart (`store::sieve`).
 
 use super::Edit;
-use crate::store::Change;
 use crate::store::sieve::Sieve;
 
 /// A command with fewer arguments searches.
@@ -27,19 +26,6 @@ impl Edit<'_, '_> {
     #[inline]
     pub(super) fn newcomers(&self, arguments: usize) -> Newcomers {
         Newcomers((arguments >= ARGUMENTS_MIN && self.open.value().items() == 0).then(|| Sieve::new(true)))
-    }
-
-    /// As [`Self::change`] of one that brings a member or a field. One that `is_new` is not searched for, and would be there
-    /// twice if it was not.
-    pub(super) fn bring(&mut self, change: Change<'_>, is_new: bool) {
-        if !is_new {
-            return self.change(change);
-        }
-        change.held(self.source, |change| {
-            self.announce();
-            self.open.add(&change);
-            self.effects.change_from(self.place, change, self.source);
-        });
     }
 }
 

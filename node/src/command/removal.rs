@@ -40,7 +40,7 @@ impl Edit<'_, '_> {
         let spared = change.removed_member().filter(|member| self.effects.spares_name(member));
         match spared.and_then(|member| Pick::find(self.open, &member)) {
             Some(pick) => {
-                self.apply(&change);
+                self.apply(&change, false);
                 self.effects.removed(self.place, Picks { pick, count: 1 });
             }
             None => self.change(change),

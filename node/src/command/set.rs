@@ -152,7 +152,7 @@ pub fn smove(call: &mut Call<'_>) {
             call.notify_removal(Classes::SET, "srem", source);
             if is_new {
                 call.edit(target, Kind::Set, |set| match &lent {
-                    Some(lent) => set.apply(&Change::Set(SetChange::Add { member: lent.item() })),
+                    Some(lent) => set.apply(&Change::Set(SetChange::Add { member: lent.item() }), false),
                     None => set.change(Change::Set(SetChange::Add { member: member.into() })),
                 });
                 call.notify(Classes::SET, "sadd", target);

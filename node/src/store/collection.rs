@@ -238,18 +238,6 @@ impl<'a> Change<'a> {
             (Self::Hash(_) | Self::List(_) | Self::Stream(_) | Self::Set(_) | Self::SortedSet(_), _) => {}
         }
     }
-
-    /// As [`Self::apply`] of one that brings a member or a field which `value` lacks: that is not searched for.
-    fn apply_new(&self, value: &mut Value) {
-        match (*self, value) {
-            (Self::Hash(HashChange::Set { field, value }), Value::Hash(hash)) => hash.set(field, value, true),
-            (Self::Set(SetChange::Add { member }), Value::Set(set)) => set.keep(member, true),
-            (Self::SortedSet(SortedSetChange::Put { member, score }), Value::SortedSet(set)) => {
-                set.keep(member, score, true);
-            }
-            (_, value) => self.apply(value),
-        }
-    }
 }
 
 impl Value {
@@ -306,15 +294,22 @@ impl Open<'_> {
 
     /// Changes it.
     pub fn change(&mut self, change: &Change<'_>) {
-        parts::follow(self.leaving, self.key, self.value.as_ref(), change);
-        change.apply(self.value);
-        self.is_changed = true;
+        self.bring(change, false);
     }
 
-    /// The same, where the change brings a member or a field that it is known to lack.
-    pub fn add(&mut self, change: &Change<'_>) {
+    /// The same. A member or a field that `is_new` is not searched for, and would be there twice if it was not.
+    pub fn bring(&mut self, change: &Change<'_>, is_new: bool) {
         parts::follow(self.leaving, self.key, self.value.as_ref(), change);
-        change.apply_new(self.value);
+        match (*change, &mut *self.value, is_new) {
+            (Change::Hash(HashChange::Set { field, value }), Value::Hash(hash), true) => {
+                hash.set(field, value, true)
+            }
+            (Change::Set(SetChange::Add { member }), Value::Set(set), true) => set.keep(member, true),
+            (Change::SortedSet(SortedSetChange::Put { member, score }), Value::SortedSet(set), true) => {
+                set.keep(member, score, true);
+            }
+            (_, value, _) => change.apply(value),
+        }
         self.is_changed = true;
     }
 
