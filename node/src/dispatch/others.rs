@@ -28,8 +28,7 @@ pub async fn ask(node: &Node, words: &[&[u8]], caller: Caller, wait: Duration) -
     let until = node.clock().now() + wait;
     let mut replies = Vec::new();
     for (other, pending) in asked {
-        let Ok(answers) = pending.wait_until(node.clock(), until).await else { continue };
-        for answer in answers {
+        for answer in pending.answers_by(node.clock(), until).await.into_iter().flatten() {
             let Answer::Reply(reply) = answer else { continue };
             replies.extend(decoded(&reply).map(|reply| (other, reply)));
         }

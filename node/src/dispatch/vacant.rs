@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use fixedbitset::FixedBitSet;
 use korum_protocol::resp::{Args, Reply, ReplyWriter};
-use tokio::time::timeout;
 
 use super::caller::Caller;
 use super::others;
@@ -33,9 +32,7 @@ pub(super) async fn find(node: &Node, scope: Scope, caller: Caller) -> FixedBitS
     if caller.port == Port::Client {
         let words = words_of(scope);
         let words = Vec::from_iter(words.split(' ').map(str::as_bytes));
-        // It is left, not given up: that would hand back all that was forwarded before it, and stands in line.
-        let replies = timeout(WAIT, others::ask(node, &words, caller, 2 * WAIT)).await;
-        for (_, reply) in replies.unwrap_or_default() {
+        for (_, reply) in others::ask(node, &words, caller, WAIT).await {
             add(&mut found, &reply);
         }
     }

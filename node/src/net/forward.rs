@@ -126,28 +126,42 @@ pub struct Pending {
 
 impl Pending {
     /// Waits for the answers until `deadline`, and on while pieces of long ones come; answers that are here are there
-    /// also later. Safe to drop.
+    /// also later. Then it is given up: what has not begun of it, or of earlier batches, is handed back. Safe to drop.
     ///
     /// # Errors
     /// When there will be none, or none have come.
-    pub async fn wait_until(self, clock: &Clock, deadline: Tick) -> Outcome {
-        let Some((channel, id, mut receiver)) = self.sent else { return Err(ForwardError::NotSent) };
+    pub async fn wait_until(mut self, clock: &Clock, deadline: Tick) -> Outcome {
+        if let Some(outcome) = self.outcome_by(clock, deadline).await {
+            return outcome;
+        }
+        if let Some((channel, id, _)) = self.sent {
+            channel.cancel(id, false);
+        }
+        Err(ForwardError::Unknown)
+    }
+
+    /// The same for one that may as well run late: it is not given up, and earlier batches keep their places in line.
+    pub async fn answers_by(mut self, clock: &Clock, deadline: Tick) -> Option<Answers> {
+        self.outcome_by(clock, deadline).await?.ok()
+    }
+
+    async fn outcome_by(&mut self, clock: &Clock, deadline: Tick) -> Option<Outcome> {
+        let Some((channel, _, receiver)) = &mut self.sent else { return Some(Err(ForwardError::NotSent)) };
         match receiver.try_recv() {
-            Ok(outcome) => return outcome,
-            Err(TryRecvError::Closed) => return Err(ForwardError::Unknown),
+            Ok(outcome) => return Some(outcome),
+            Err(TryRecvError::Closed) => return Some(Err(ForwardError::Unknown)),
             Err(TryRecvError::Empty) => {}
         }
         let latest = deadline + transfer_time(BULK_BYTES_MAX);
         let mut left = deadline.since(clock.now());
         loop {
             let seen = channel.pieces.load(Ordering::Relaxed);
-            if let Ok(answers) = tokio::time::timeout(left, &mut receiver).await {
-                return answers.unwrap_or(Err(ForwardError::Unknown));
+            if let Ok(answers) = tokio::time::timeout(left, &mut *receiver).await {
+                return Some(answers.unwrap_or(Err(ForwardError::Unknown)));
             }
             if channel.pieces.load(Ordering::Relaxed) == seen || clock.now() >= latest {
-                channel.cancel(id, false);
                 channel.doubted.notify_one();
-                return Err(ForwardError::Unknown);
+                return None;
             }
             left = BETWEEN_PIECES;
         }
@@ -252,7 +266,7 @@ impl Forwards {
     }
 
     fn open(&self, peer: NodeId, reader: &FrameReader, clock: &Clock) -> Arc<Channel> {
-        let channel = Arc::new(Channel::new(reader, clock.clone()));
+        let channel = Arc::new(Channel::new(reader.version(), reader.pieces(), clock.clone()));
         self.by_peer.write().unwrap_or_else(PoisonError::into_inner).insert(peer, Arc::clone(&channel));
         channel
     }

@@ -18,7 +18,6 @@ use crate::dispatch::caller::CALLER_BYTES;
 use crate::dispatch::track;
 use crate::env::{Clock, Tick};
 use crate::executor::lock;
-use crate::net::peer::FrameReader;
 
 /// Unsent bytes at which a peer's connection takes no more: the batch waits and tries again.
 const OUTBOX_BYTES_MAX: usize = 64 << 20;
@@ -150,13 +149,13 @@ impl State {
 }
 
 impl Channel {
-    pub(super) fn new(reader: &FrameReader, clock: Clock) -> Self {
+    pub(super) fn new(version: u8, pieces: Arc<AtomicU64>, clock: Clock) -> Self {
         Self {
             epoch: AtomicU64::new(0),
             opened: clock.now(),
             clock,
-            pieces: reader.pieces(),
-            version: reader.version(),
+            pieces,
+            version,
             state: Mutex::default(),
             appended: Notify::new(),
             doubted: Notify::new(),
@@ -303,7 +302,23 @@ impl Channel {
 
 #[cfg(test)]
 mod tests {
+    use super::super::{Pending, REQUESTS};
     use super::*;
+
+    #[tokio::test]
+    async fn only_a_batch_that_is_given_up_is_cancelled() {
+        let clock = Clock::system();
+        let channel = Arc::new(Channel::new(0, Arc::default(), clock.clone()));
+        let ask = || {
+            let asked = channel.ask(REQUESTS, &[], Rope::new(), 1);
+            Pending { sent: asked.map(|(id, answers)| (Arc::clone(&channel), id, answers)) }
+        };
+        let written = || Vec::from_iter(std::iter::from_fn(|| Some(channel.take_unsent(0)?.kind)));
+        assert!(ask().answers_by(&clock, clock.now()).await.is_none());
+        assert_eq!(written(), [REQUESTS]);
+        assert!(matches!(ask().wait_until(&clock, clock.now()).await, Err(ForwardError::Unknown)));
+        assert_eq!(written(), [REQUESTS, CANCEL]);
+    }
 
     #[test]
     fn short_frames_pass_a_value_that_fills_the_outbox_but_not_without_end() {
