@@ -176,6 +176,26 @@ fn what_comes_later_is_waited_for_at_all_keys() {
 }
 
 #[test]
+fn hundreds_of_streams_at_all_nodes_are_answered_in_their_order() {
+    let cluster = Cluster::start(3);
+    let (mut client, names) = (cluster.client(0), Vec::from_iter((0..700).map(|at| format!("stream:{at}"))));
+    let filled = Vec::from_iter(names.iter().step_by(3).cloned());
+    // Some are so long that other threads write their answers.
+    for (at, name) in filled.iter().enumerate() {
+        let value = "v".repeat(if at % 50 == 0 { 30_000 } else { 1 });
+        (0..if at % 50 == 0 { 50 } else { 1 })
+            .for_each(|_| drop(call(&mut client, &format!("XADD {name} * f {value}"))));
+    }
+    let read = format!("XREAD STREAMS {}{}", names.join(" "), " 0".repeat(names.len()));
+    let reply = call(&mut client, &read);
+    assert_eq!(Vec::from_iter(reply.items().iter().map(|stream| stream.items()[0].text())), filled);
+    let entries = reply.items().iter().map(|stream| stream.items()[1].items().len());
+    assert_eq!(entries.sum::<usize>(), filled.len() + 5 * 49);
+    call(&mut client, "SET stream:698 text");
+    assert!(call(&mut client, &read).error().is_some_and(|text| text.starts_with("WRONGTYPE")));
+}
+
+#[test]
 fn waiting_for_several_slots_ends_by_command_and_with_the_client() {
     let cluster = Cluster::start(3);
     let [a, b, c] = &keys(&cluster, "key")[..] else { panic!("three nodes") };

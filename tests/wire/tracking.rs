@@ -227,6 +227,30 @@ fn who_only_listens_hears_of_every_flush() {
 }
 
 #[test]
+fn who_only_listens_hears_of_many_keys_in_one_message_and_misses_none() {
+    let server = Server::start();
+    let (pushed, mut writer) = tracking(&server, "on BCAST PREFIX {k}");
+    let (mut client, mut subscribed) = (server.connect(), server.connect());
+    let id = ask(&mut subscribed, "CLIENT ID").integer().expect("an id");
+    assert!(ask(&mut client, &format!("CLIENT TRACKING on BCAST PREFIX {{k}} REDIRECT {id}")).is_ok());
+    ask(&mut subscribed, "SUBSCRIBE __redis__:invalidate");
+    let keys = Vec::from_iter((0..2000).map(|number| format!("{{k}}{number}")));
+    let mut listeners = [pushed, subscribed];
+    let hear = |listener: &mut Connection| {
+        let message = listener.reply().expect("a message");
+        Vec::from_iter(message.items().last().expect("keys").items().iter().map(Reply::text))
+    };
+    assert!(ask(&mut writer, &format!("MSET {} 1", keys[..100].join(" 1 "))).is_ok());
+    listeners.iter_mut().for_each(|listener| assert_eq!(hear(listener), keys[..100]));
+    let writes = keys.iter().flat_map(|key| encode(&[b"INCR", key.as_bytes()]));
+    writer.send(&Vec::from_iter(writes)).expect("sent");
+    for listener in &mut listeners {
+        let heard = std::iter::repeat_with(|| hear(listener)).flatten().take(keys.len());
+        assert_eq!(Vec::from_iter(heard), keys);
+    }
+}
+
+#[test]
 fn who_waits_hears_meanwhile_and_of_its_own_streams_behind_the_reply() {
     let server = Server::start();
     let (mut client, mut other) = tracking(&server, "on");

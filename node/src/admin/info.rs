@@ -136,7 +136,7 @@ pub struct Needs {
     pub commands: bool,
     /// What the system knows of the process.
     pub process: bool,
-    /// The sums over all clients.
+    /// What all clients hold.
     pub clients: bool,
 }
 
@@ -153,7 +153,7 @@ impl Needs {
             counts: any(&["Korum"]),
             commands: any(&LONG),
             process: any(&["Memory", "CPU"]),
-            clients: any(&["Clients", "Memory"]),
+            clients: any(&["Memory"]),
         }
     }
 }

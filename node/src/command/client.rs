@@ -431,7 +431,7 @@ mod tests {
         assert_eq!(world.registry.paused(Tick(1)), Some((Tick(50_000_000), PauseMode::Write)));
         assert_eq!(world.ask("unpause"), "+OK\r\n");
         assert_eq!(world.ask("unblock 2"), ":0\r\n");
-        world.places[1].client.set_flag(Flag::Blocked, true);
+        world.registry.begin_wait(&world.places[1].client);
         assert_eq!(world.ask("unblock 2 error"), ":1\r\n");
         assert!(world.ask("help").starts_with("*58\r\n+CLIENT <subcommand>"));
     }

@@ -22,7 +22,7 @@ use super::{assemble, everywhere};
 use crate::command::server;
 use crate::env::Tick;
 use crate::env::random::random;
-use crate::net::clients::{Flag, Unblock};
+use crate::net::clients::Unblock;
 use crate::net::session::Session;
 use crate::node::Node;
 
@@ -46,7 +46,7 @@ pub(super) async fn run(
     let until = limit.map(|limit| node.clock().now() + limit);
     // It was meant for an earlier command, which ended by itself.
     let _ = asker.client.take_unblock();
-    asker.client.set_flag(Flag::Blocked, true);
+    node.clients.begin_wait(asker.client);
     let (mut count, mut counted_in) = (0, None);
     loop {
         let epoch = node.view_guard().map.epoch;
@@ -70,7 +70,7 @@ pub(super) async fn run(
         let left = until.map_or(LOOK_AGAIN, |until| until.since(node.clock().now()));
         node.changed_within(LOOK_AGAIN.min(left)).await;
     }
-    asker.client.end_wait();
+    node.clients.end_wait(asker.client);
 }
 
 /// The same in a transaction, where it does not wait, as in Redis.

@@ -39,7 +39,7 @@ pub enum Flag {
     ReadOnly = 1,
     /// It listens to channels.
     Subscribed = 2,
-    /// It waits in a blocking command.
+    /// It waits in a blocking command; only [`Registry::begin_wait`](super::clients::Registry::begin_wait) says so.
     Blocked = 4,
     /// It is in a transaction.
     Transaction = 8,
@@ -454,9 +454,10 @@ impl Client {
         self.flags.fetch_update(Relaxed, Relaxed, leaving).is_ok()
     }
 
-    /// Its command waits nowhere any more.
-    pub fn end_wait(&self) {
-        self.flags.fetch_and(!(Flag::Blocked as u32 | Flag::Leaving as u32), Relaxed);
+    /// Its command waits nowhere any more; true if it did.
+    pub(super) fn end_wait(&self) -> bool {
+        self.flags.fetch_and(!(Flag::Blocked as u32 | Flag::Leaving as u32), Relaxed) & Flag::Blocked as u32
+            != 0
     }
 
     /// Takes the reason to wake up, if one was given.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -27,6 +27,10 @@ use crate::executor::lock;
 pub const LEAVING: Duration = Duration::from_millis(500);
 /// Pause between looks whether it has.
 const LEAVING_LOOK: Duration = Duration::from_millis(1);
+/// The memory of so many clients is summed up whenever it is asked for: in some ten microseconds.
+const SUMMED_MAX: usize = 256;
+/// That of more holds for so long for each of them, a hundred times what it takes to look at one.
+const SUM_LASTS: Duration = Duration::from_micros(10);
 /// Text of the refusal when there are too many clients.
 pub const TOO_MANY: &str = "ERR max number of clients reached";
 
@@ -86,6 +90,10 @@ pub enum PauseMode {
 pub struct Registry {
     clients: Mutex<BTreeMap<u64, Arc<Client>>>,
     next_id: AtomicU64,
+    /// Those that are in a blocking command.
+    blocked: AtomicUsize,
+    /// What all held, and when.
+    memory: Mutex<Option<(u64, Tick)>>,
     pause: Mutex<Option<(Tick, PauseMode)>>,
     /// There may be a pause: looked at for every command.
     has_pause: AtomicBool,
@@ -109,6 +117,7 @@ pub struct Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
+        self.registry.end_wait(&self.client);
         self.registry.tracker.end(&self.client);
         self.registry.monitors.leave(&self.client);
         if self.client.subscriptions().total() > STEP
@@ -169,7 +178,22 @@ impl Registry {
 
     /// Number of connections in a blocking command.
     pub fn blocked(&self) -> usize {
-        self.clients().values().filter(|client| client.has_flag(Flag::Blocked)).count()
+        self.blocked.load(Relaxed)
+    }
+
+    /// The command of a client waits, if it did not yet.
+    pub fn begin_wait(&self, client: &Client) {
+        if !client.has_flag(Flag::Blocked) {
+            client.set_flag(Flag::Blocked, true);
+            self.blocked.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// It waits nowhere any more.
+    pub fn end_wait(&self, client: &Client) {
+        if client.end_wait() {
+            self.blocked.fetch_sub(1, Relaxed);
+        }
     }
 
     /// Waits until the commands of those that were killed or unblocked have left their queues, for [`LEAVING`] at most.
@@ -184,9 +208,14 @@ impl Registry {
         let _ = tokio::time::timeout(LEAVING, all).await;
     }
 
-    /// Memory that clients hold with their requests, replies and messages, bytes.
-    pub fn memory(&self) -> u64 {
-        self.clients().values().map(|client| client.memory()).sum()
+    /// Memory that clients hold with their requests, replies and messages, bytes. Of many it is a recent figure, as in Redis:
+    /// each of thousands may ask for it when it connects.
+    pub fn memory(&self, now: Tick) -> u64 {
+        let (clients, mut last) = (self.clients(), lock(&self.memory));
+        last.take_if(|(_, at)| {
+            clients.len() <= SUMMED_MAX || now.since(*at) >= SUM_LASTS * clients.len() as u32
+        });
+        last.get_or_insert_with(|| (clients.values().map(|client| client.memory()).sum(), now)).0
     }
 
     /// The client with this id.
@@ -344,11 +373,34 @@ mod tests {
     #[test]
     fn only_a_blocked_client_is_unblocked() {
         let registry = Arc::new(Registry::default());
-        let client = enter(&registry, 1, 9).unwrap().client.clone();
+        let Place { client, .. } = &enter(&registry, 1, 9).unwrap();
         assert!(!client.unblock(Unblock::Error));
-        client.set_flag(Flag::Blocked, true);
+        registry.begin_wait(client);
         assert!(client.unblock(Unblock::Error));
         assert_eq!((client.take_unblock(), client.take_unblock()), (Some(Unblock::Error), None));
+    }
+
+    #[test]
+    fn a_client_that_waits_counts_once_and_until_it_is_gone() {
+        let registry = Arc::new(Registry::default());
+        let places = [1, 2].map(|port| enter(&registry, port, 9).unwrap());
+        [0, 1, 1].into_iter().for_each(|at| registry.begin_wait(&places[at].client));
+        assert_eq!(registry.blocked(), 2);
+        registry.end_wait(&places[0].client);
+        assert_eq!(registry.blocked(), 1);
+        drop(places);
+        assert_eq!(registry.blocked(), 0);
+    }
+
+    #[test]
+    fn the_memory_of_many_is_not_summed_up_each_time() {
+        for (count, at_once) in [(SUMMED_MAX, 7), (SUMMED_MAX + 1, 0)] {
+            let registry = Arc::new(Registry::default());
+            let places = Vec::from_iter((0..count).map(|_| enter(&registry, 1, count).unwrap()));
+            assert_eq!(registry.memory(second(10)), 0);
+            places[0].client.set_buffers(7, 0);
+            assert_eq!([10, 11].map(|at| registry.memory(second(at))), [at_once, 7]);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ pub mod client;
 mod wake;
 mod ahead;
 pub mod outbox;
+mod bulletin;
 pub mod herald;
 mod turnstile;
 pub mod hoard;

@@ -14,13 +14,16 @@ use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
+use super::bulletin::Share;
 use crate::env::Tick;
-use crate::executor::lock;
+use crate::executor::{drop_aside, lock};
 
 /// What a message costs beside its bytes: its place in the queue and its share of an allocation.
 const FRAME_COST: usize = 64;
 /// A queue that was long keeps room for so many, which nobody counts.
 const KEPT_FRAMES: usize = 16;
+/// Messages in one allocation: to move or to drop so many takes some tenths of a millisecond.
+const ROW_FRAMES: usize = 4096;
 /// Bytes that may wait for one client where the operator has set no limit.
 const BYTES_MAX: usize = 1 << 30;
 
@@ -28,6 +31,8 @@ const BYTES_MAX: usize = 1 << 30;
 #[derive(Clone, Debug, Default)]
 pub struct Frame {
     pieces: SmallVec<[Bytes; 1]>,
+    /// What stands behind those.
+    bulletin: Option<Share>,
     len: usize,
 }
 
@@ -37,10 +42,15 @@ impl Frame {
         let mut rope = Rope::new();
         write(&mut ReplyWriter::holding(&mut rope, version));
         let len = rope.len();
-        Self { pieces: rope.take_pieces().into_iter().collect(), len }
+        Self { pieces: rope.take_pieces().into_iter().collect(), bulletin: None, len }
     }
 
-    /// Its length.
+    /// One that ends in a bulletin, which may still grow, and counts for so many bytes.
+    pub(super) fn ending_in(head: &'static [u8], bulletin: Share, bytes: usize) -> Self {
+        Self { pieces: [Bytes::from_static(head)].into(), bulletin: Some(bulletin), len: head.len() + bytes }
+    }
+
+    /// The bytes that it counts for.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.len
@@ -83,7 +93,11 @@ pub struct Outbox {
 
 #[derive(Debug, Default)]
 struct Queue {
+    /// The last row of messages; it is empty only if there is no other.
     frames: VecDeque<Frame>,
+    /// Those before it, none of them empty.
+    earlier: VecDeque<VecDeque<Frame>>,
+    count: usize,
     bytes: usize,
     /// The soft limit, as it was last told.
     soft: usize,
@@ -93,6 +107,23 @@ struct Queue {
 }
 
 impl Queue {
+    fn push(&mut self, frame: Frame) {
+        if self.frames.len() == ROW_FRAMES {
+            self.earlier.push_back(std::mem::take(&mut self.frames));
+        }
+        self.count += 1;
+        self.bytes += frame.len + FRAME_COST;
+        self.frames.push_back(frame);
+    }
+
+    fn pop(&mut self) -> Option<Frame> {
+        let frame = self.earlier.front_mut().unwrap_or(&mut self.frames).pop_front()?;
+        self.earlier.pop_front_if(|row| row.is_empty());
+        self.count -= 1;
+        self.bytes -= frame.len + FRAME_COST;
+        Some(frame)
+    }
+
     fn is_overdue(&mut self, limits: &Limits, now: Tick) -> bool {
         self.soft = limits.soft;
         if limits.soft == 0 || self.bytes <= limits.soft {
@@ -103,7 +134,10 @@ impl Queue {
     }
 
     fn close(&mut self) {
-        *self = Self { is_closed: true, ..Self::default() };
+        let Self { earlier, .. } = std::mem::replace(self, Self { is_closed: true, ..Self::default() });
+        if !earlier.is_empty() {
+            drop_aside(earlier);
+        }
     }
 }
 
@@ -114,7 +148,7 @@ impl Outbox {
 
     fn publish(&self, queue: &Queue) {
         self.bytes.store(queue.bytes, Relaxed);
-        self.count.store(queue.frames.len(), Relaxed);
+        self.count.store(queue.count, Relaxed);
     }
 
     /// Appends a message. Never waits for the client.
@@ -124,8 +158,7 @@ impl Outbox {
             return Appended::Closed;
         }
         let is_first = queue.frames.is_empty();
-        queue.bytes += frame.len + FRAME_COST;
-        queue.frames.push_back(frame);
+        queue.push(frame);
         let hard = if limits.hard == 0 { BYTES_MAX } else { limits.hard };
         let is_over = queue.bytes > hard || queue.is_overdue(limits, now);
         if is_over {
@@ -162,14 +195,14 @@ impl Outbox {
 
     /// Moves messages to `out` until it has got `bytes_max` of them.
     pub fn take(&self, bytes_max: usize, out: &mut Rope) {
-        let mut queue = self.queue();
-        let mut taken = 0;
-        while taken < bytes_max
-            && let Some(frame) = queue.frames.pop_front()
+        let (mut queue, start) = (self.queue(), out.mark());
+        while out.len_since(start) < bytes_max
+            && let Some(frame) = queue.pop()
         {
-            queue.bytes -= frame.len + FRAME_COST;
-            taken += frame.len;
             frame.pieces.into_iter().for_each(|piece| out.push(piece));
+            if let Some(bulletin) = frame.bulletin {
+                bulletin.write(out);
+            }
         }
         let needed = queue.frames.len().max(KEPT_FRAMES);
         if queue.frames.capacity() > 4 * needed {
@@ -238,6 +271,21 @@ mod tests {
         assert_eq!(outbox.count(), 2000);
         outbox.take(usize::MAX, &mut Rope::new());
         assert_eq!(outbox.queue().frames.capacity(), KEPT_FRAMES);
+    }
+
+    #[test]
+    fn very_many_keep_their_order_in_rows_that_do_not_grow() {
+        let (outbox, mut out, mut all) = (Outbox::default(), Rope::new(), String::new());
+        for number in 0..3 * ROW_FRAMES as i64 {
+            let frame = Frame::write(ProtocolVersion::Resp2, |reply| reply.integer(number));
+            let _ = outbox.append(frame, &Limits::default(), second(1));
+            all += &format!(":{number}\r\n");
+            outbox.take(usize::from(number % 8 == 0), &mut out);
+            assert!(outbox.queue().frames.capacity() <= ROW_FRAMES);
+        }
+        assert_eq!(outbox.count(), 3 * ROW_FRAMES / 8 * 7);
+        outbox.take(usize::MAX, &mut out);
+        assert!(out.copied() == all.as_bytes() && outbox.is_empty());
     }
 
     #[test]

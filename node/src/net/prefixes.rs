@@ -8,7 +8,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use bytes::Bytes;
 
 /// The values of all prefixes of a name, the longest first; the name itself and the empty one are among them.
-pub fn values_along<'a, V>(all: &'a BTreeMap<Bytes, V>, name: &'a [u8]) -> impl Iterator<Item = &'a V> {
+pub fn values_along<'a, V>(all: &'a BTreeMap<Bytes, V>, name: &[u8]) -> impl Iterator<Item = &'a V> {
     // No prefix of the name that was not met yet lies above this.
     let mut left = Included(name);
     std::iter::from_fn(move || {

@@ -47,7 +47,7 @@ impl<'a> Args<'a> {
     }
 
     /// All arguments, in order.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + '_ {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + '_ {
         self.ranges.iter().map(|range| &self.buffer[range.clone()])
     }
 

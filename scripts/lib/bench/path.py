@@ -7,6 +7,7 @@ Shown are medians of the rounds. What is to be trusted beside other load is proc
 import itertools
 
 from bench import load, profile
+from bench.listeners import Listeners
 from bench.report import Report, median, ratio
 from bench.servers import fields_of
 from resp import Connection
@@ -29,6 +30,7 @@ def add_arguments(parser):
     parser.add_argument("--profile", action="store_true", help="also where processor time goes; needs perf")
     parser.add_argument("--floor", action="store_true", help="also a server that stores nothing: what sockets cost")
     parser.add_argument("--tracking", action="store_true", help="beside a client with CLIENT TRACKING, which has read nothing")
+    parser.add_argument("--listeners", type=int, default=0, help="beside so many clients that hear of every write (BCAST)")
 
 
 def measure(server, test, depth, options, **more):
@@ -61,6 +63,8 @@ def run(bench, options):
     names = [server.name for server in servers]
     for server in servers:
         load.fill(server, options.keys, size=options.size)
+    audiences = [Listeners(server, options.listeners) for server in servers[:2] if options.listeners]
+    bench.ends += [audience.end for audience in audiences]
     report.note(f"{options.workers} worker threads of Korum; {options.rounds} rounds of {options.seconds} s, "
                 f"{options.keys:,} keys of 16 B, values of {options.size} B, {options.connections} connections")
     speed, cpu, latency, duty = [], [], [], []
@@ -80,6 +84,8 @@ def run(bench, options):
         speed.append([what, *of("per_second")])
         cpu.append([what, *of("cpu_us")])
         latency.append([what, *of("p50_us", 0.001), *of("p99_us", 0.001), *of("p999_us", 0.001)])
+    for audience in audiences:
+        audience.check()
     both = [*names[:2], "ratio", *names[2:]]
     report.table("server processor time, µs per request (less is better)", ["", *both], cpu)
     report.table("requests per second (more is better)", ["", *both], speed)

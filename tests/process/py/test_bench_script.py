@@ -108,7 +108,7 @@ class Runs(unittest.TestCase):
             return said, json.load(file)
 
     def test_path(self):
-        said, told = self.script("--rounds", 1, "--seconds", 0.1, "--keys", 1000, "--tracking")
+        said, told = self.script("--rounds", 1, "--seconds", 0.1, "--keys", 1000, "--tracking", "--listeners", 2)
         self.assertEqual([table["title"].split(",")[0] for table in told["tables"]],
                          ["server processor time", "requests per second (more is better)", "latency"])
         self.assertEqual(len(told["tables"][0]["rows"]), 6)

@@ -149,7 +149,7 @@ fn a_section_needs_the_figures_that_it_shows_and_no_others() {
         with(|it| it.counts.primary = 77),
         with(|it| it.commands.clear()),
         with(|it| (it.process.resident_bytes, it.process.user_seconds) = (77, 77.0)),
-        with(|it| (it.blocked_clients, it.clients_bytes) = (77, 77)),
+        with(|it| it.clients_bytes = 77),
     ];
     for (title, _) in SECTIONS {
         let names = &[title.as_bytes()];

@@ -33,7 +33,7 @@ use crate::cluster::handed_over::run_of;
 use crate::command::blocking::timeout;
 use crate::env::Tick;
 use crate::env::random::random;
-use crate::net::clients::{Client, Flag, Unblock};
+use crate::net::clients::{Client, Unblock};
 use crate::net::forward::{Answer, ForwardError};
 use crate::net::peer::Tenure;
 use crate::node::Node;
@@ -242,7 +242,7 @@ pub async fn run(
         None => call.run().await,
     };
     asker.session.written.append(std::mem::take(&mut call.written));
-    asker.client.end_wait();
+    node.clients.end_wait(asker.client);
     asker.client.set_blocked_bytes(0);
     out.append(&reply);
 }
@@ -351,7 +351,7 @@ impl Blocking<'_> {
 
     /// Waits at a partition of this node.
     async fn here(&mut self, parked: Parked) -> Step {
-        self.client.set_flag(Flag::Blocked, true);
+        self.node.clients.begin_wait(self.client);
         // One that was served before is not parked.
         self.is_resumed = false;
         let Parked { partition, era, ticket, fixed, mut receiver } = parked;
@@ -389,7 +389,7 @@ impl Blocking<'_> {
 
     /// Waits at a partition of another node.
     async fn there(&mut self, run @ (target, _): Run) -> Step {
-        self.client.set_flag(Flag::Blocked, true);
+        self.node.clients.begin_wait(self.client);
         if self.spec.id == CommandId::XRead {
             let mut request = self.request.clone();
             let anchoring = Box::pin(anchor(self.node, self.caller, target, self.slots[0], &mut request));

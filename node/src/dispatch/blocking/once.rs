@@ -74,16 +74,16 @@ impl Blocking<'_> {
         }
     }
 
-    /// The same, and asks again while it is not executed; at `deadline` the reply is an error.
+    /// Asks, and waits for the answer, again and again while it is not executed; at `deadline` the reply is an error.
     pub(super) async fn insist(
         &mut self,
-        mut asked: Asked,
         slot: u16,
         request: &Bytes,
         is_write: bool,
         deadline: Tick,
     ) -> Rope {
         loop {
+            let asked = self.ask(&self.node.view(), slot, request);
             if let Step::Reply(reply) = self.answer(asked, slot, request, is_write, deadline).await {
                 return reply;
             }
@@ -91,14 +91,12 @@ impl Blocking<'_> {
                 return self.error(DOWN);
             }
             self.node.changed_within(LOOK_AGAIN).await;
-            asked = self.ask(&self.node.view(), slot, request);
         }
     }
 
     /// Runs the command, or its part of one slot, as one that does not wait.
     pub(super) async fn last_look(&mut self, slot: u16, request: &Bytes) -> Rope {
-        let (asked, is_write) =
-            (self.ask(&self.node.view(), slot, request), self.spec.flags.contains(Flags::WRITE));
-        self.insist(asked, slot, request, is_write, self.node.request_deadline()).await
+        let is_write = self.spec.flags.contains(Flags::WRITE);
+        self.insist(slot, request, is_write, self.node.request_deadline()).await
     }
 }

@@ -1,14 +1,15 @@
 //! Commands that wait for keys of several slots, on the client port; `XREAD` of several slots, waiting or not.
 //!
 //! For: taking such a command apart into one for each slot, and putting their answers together.
-//! Not here: keys of one slot (`blocking`), asking and watching the slots (`run`).
+//! Not here: keys of one slot (`blocking`), asking and watching the slots (`run`, `read`).
 
+mod read;
 mod run;
 
-use std::collections::HashMap;
 use std::mem::take;
 use std::sync::Arc;
 
+use ahash::HashMap;
 use bytes::Bytes;
 use korum_protocol::command::{CommandId, CommandSpec, Flags, key_positions};
 use korum_protocol::limits::{BULK_BYTES_MAX, KEY_BYTES_MAX};
@@ -17,6 +18,7 @@ use korum_protocol::resp::decode::encoded_request;
 use korum_protocol::resp::request::RequestParser;
 use korum_protocol::resp::{Args, ProtocolVersion, ReplyWriter, reply_length};
 use korum_protocol::rope::Rope;
+use smallvec::{SmallVec, smallvec};
 
 use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
@@ -59,7 +61,7 @@ pub(super) struct Several {
 struct Part {
     slot: u16,
     /// Which of all keys are in this slot.
-    numbers: Vec<usize>,
+    numbers: Numbers,
     /// Tells which of its keys has anything, also of another type: the command has an error for it then.
     look: Bytes,
     /// The command itself, on these keys, as it does not wait.
@@ -67,6 +69,10 @@ struct Part {
     /// Waits for something, and takes nothing.
     watch: Bytes,
 }
+
+type Numbers = SmallVec<[usize; 2]>;
+/// Those of a part with one key take no allocation.
+type Words<'a> = SmallVec<[&'a [u8]; 8]>;
 
 /// How the request of such a command is built.
 pub(super) struct Layout {
@@ -139,26 +145,25 @@ impl Several {
     }
 
     fn new(spec: &CommandSpec, args: &Args<'_>, Layout { kind, at }: Layout) -> Self {
-        let mut places: HashMap<u16, usize> = HashMap::new();
-        let mut slots: Vec<(u16, Vec<usize>)> = Vec::new();
+        let mut places: HashMap<u16, usize> = HashMap::default();
+        let mut slots: Vec<(u16, Numbers)> = Vec::new();
         for (number, &at) in at.iter().enumerate() {
             let slot = slot_of(&args[at]);
             let place = *places.entry(slot).or_insert(slots.len());
             if place == slots.len() {
-                slots.push((slot, Vec::new()));
+                slots.push((slot, Numbers::new()));
             }
             slots[place].1.push(number);
         }
-        let part = |(slot, numbers): (u16, Vec<usize>)| {
-            let keys: Vec<&[u8]> = numbers.iter().map(|&number| &args[at[number]]).collect();
+        let part = |(slot, numbers): (u16, Numbers)| {
+            let keys: Words<'_> = numbers.iter().map(|&number| &args[at[number]]).collect();
             let [look, run, watch] = match kind {
                 Some(kind) => {
                     let run = on_keys(spec, args, at[0], at.len(), &keys);
                     [ready_request(slot, b"ANY", &keys), run, ready_request(slot, kind, &keys)]
                 }
                 None => {
-                    let ids: Vec<&[u8]> =
-                        numbers.iter().map(|&number| &args[at[number] + at.len()]).collect();
+                    let ids: Words<'_> = numbers.iter().map(|&number| &args[at[number] + at.len()]).collect();
                     let read = |waits| read(args, at[0], waits, &keys, &ids);
                     [Bytes::new(), read(false), read(true)]
                 }
@@ -181,18 +186,18 @@ impl Drop for Several {
 /// The command with these keys instead of its own, which are `count` from `first` on.
 fn on_keys(spec: &CommandSpec, args: &Args<'_>, first: usize, count: usize, keys: &[&[u8]]) -> Bytes {
     let number = keys.len().to_string();
-    let mut words: Vec<&[u8]> = args.part(0, first).iter().collect();
+    let mut words: Words<'_> = args.part(0, first).iter().collect();
     if spec.flags.contains(Flags::MOVABLEKEYS) {
         words[first - 1] = number.as_bytes();
     }
-    words.extend(keys);
+    words.extend_from_slice(keys);
     words.extend(args.tail(first + count).iter());
     encoded_request(&words)
 }
 
 /// `XREAD` of some of its streams, whose names begin at `first`.
 fn read(args: &Args<'_>, first: usize, waits: bool, keys: &[&[u8]], ids: &[&[u8]]) -> Bytes {
-    let mut words: Vec<&[u8]> = vec![&args[0]];
+    let mut words: Words<'_> = smallvec![&args[0]];
     if waits {
         words.extend([&b"BLOCK"[..], b"0"]);
     }
@@ -204,8 +209,8 @@ fn read(args: &Args<'_>, first: usize, waits: bool, keys: &[&[u8]], ids: &[&[u8]
         at += 2;
     }
     words.push(b"STREAMS");
-    words.extend(keys);
-    words.extend(ids);
+    words.extend_from_slice(keys);
+    words.extend_from_slice(ids);
     encoded_request(&words)
 }
 

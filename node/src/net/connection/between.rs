@@ -126,7 +126,7 @@ impl Connection {
             () = is_left, if waits => true,
             () = is_killed => true,
         };
-        client.end_wait();
+        self.node.clients.end_wait(client);
         if meanwhile.bytes > 0 {
             stats.add_own(Counter::BytesOut, meanwhile.bytes as u64);
             track::after_messages(&self.node, spec, &args, &self.session, client);

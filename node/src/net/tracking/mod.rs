@@ -2,12 +2,15 @@
 //!
 //! For: the clients of this node that keep what they read (`CLIENT TRACKING`), and the nodes that have such clients.
 //! Not here: the commands (`command::tracking`), telling other nodes (`dispatch::track`).
+//! Next: `table` has the keys that were read, `broadcast` the prefixes, `tell` the messages.
 //!
 //! Every node tells each node that asked (`interested`) of every key that it changes as a primary; a node knows of
 //! which others it can be sure that they do (`confirmed`). While it is not sure of all that are up, or has no lease,
 //! what its clients read is said to be outdated right behind the reply. When it ceases to be sure, everything is.
 
+mod broadcast;
 pub mod table;
+mod tell;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -16,17 +19,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use bytes::Bytes;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
-use korum_protocol::resp::ProtocolVersion;
 use smallvec::SmallVec;
 
 use super::clients::{Client, Flag};
 use super::herald::Fanout;
-use super::outbox::Frame;
 use crate::executor::{drop_aside, lock};
+use broadcast::Broadcasts;
 use table::{Bounds, Ids, Table};
-
-/// Where the messages of a client that speaks RESP2 go: to another client that listens there.
-const CHANNEL: &[u8] = b"__redis__:invalidate";
+use tell::{issue, tell};
 
 /// By so many bytes one read makes the table smaller at most: some hundred keys.
 const SHRUNK_BYTES_MAX: usize = 32 << 10;
@@ -53,6 +53,7 @@ enum Cache {
 #[derive(Default)]
 struct State {
     table: Table,
+    broadcasts: Broadcasts,
     clients: BTreeMap<u64, Tracked>,
     /// Everything was outdated since the last [reminder](Tracker::remind).
     is_reminder_due: bool,
@@ -115,7 +116,7 @@ impl Tracker {
     /// How many, how many keys they may have, how many prefixes they want to be told of.
     pub fn figures(&self) -> [usize; 3] {
         let state = self.state();
-        [state.clients.len(), state.table.len(), state.table.prefix_count()]
+        [state.clients.len(), state.table.len(), state.broadcasts.len()]
     }
 
     /// A client keeps what it reads from now on. True if it is the first of this node: then other nodes have to be asked.
@@ -125,7 +126,7 @@ impl Tracker {
         let tracked =
             Tracked { client: Arc::clone(client), redirect, cache: Cache::Filled, is_broken: false };
         state.clients.insert(client.id, tracked);
-        prefixes.iter().for_each(|prefix| state.table.want(prefix, client.id));
+        state.broadcasts.want(client.id, prefixes);
         let is_first = self.count.swap(state.clients.len(), Ordering::SeqCst) == 0;
         if is_first {
             self.request.fetch_add(1, Ordering::SeqCst);
@@ -144,7 +145,7 @@ impl Tracker {
         }
         let mut state = self.state();
         state.clients.remove(&client.id);
-        state.table.leave(client.id);
+        state.broadcasts.leave(client.id);
         if state.clients.is_empty() {
             drop_aside(state.table.forget_all());
         }
@@ -169,7 +170,7 @@ impl Tracker {
 
     /// The prefixes of a client.
     pub fn prefixes(&self, client: &Client) -> Vec<Bytes> {
-        self.state().table.prefixes(client.id).cloned().collect()
+        self.state().broadcasts.prefixes(client.id).cloned().collect()
     }
 
     /// Is the client gone that gets the messages of this one?
@@ -197,7 +198,7 @@ impl Tracker {
         if let Some(tracked) = clients.get_mut(&client.id) {
             let was_passed = std::mem::replace(&mut tracked.cache, Cache::Filled) == Cache::Passed;
             if was_passed && hears_all {
-                tell(clients, &Ids::from_slice(&[client.id]), None, fanout);
+                tell(clients, &[client.id], None, fanout);
             }
         }
         // Under bounds that were lowered, each read makes it a little smaller.
@@ -206,7 +207,7 @@ impl Tracker {
             match (is_sure, hears_all) {
                 (true, true) => {}
                 (true, false) => table.remember(key, client.id, |id| clients.contains_key(&id)),
-                (false, _) => tell(clients, &Ids::from_slice(&[client.id]), Some(key), fanout),
+                (false, _) => tell(clients, &[client.id], Some(key), fanout),
             }
         }
         while table.bytes() > least
@@ -219,7 +220,7 @@ impl Tracker {
     /// Keys have changed, here or at another node; the client `spared` has changed them and need not be told.
     pub fn changed<'k>(
         &self,
-        keys: impl Iterator<Item = &'k [u8]>,
+        keys: impl Iterator<Item = &'k [u8]> + Clone,
         spared: Option<u64>,
         fanout: &mut Fanout<'_>,
     ) {
@@ -227,15 +228,18 @@ impl Tracker {
             return;
         }
         let mut state = self.state();
-        let State { table, clients, .. } = &mut *state;
-        for key in keys {
+        let State { table, broadcasts, clients, .. } = &mut *state;
+        for key in keys.clone() {
             tell(clients, &table.changed(key, spared), Some(key), fanout);
+        }
+        if broadcasts.len() > 0 {
+            broadcasts.changed(keys, spared).iter().for_each(|begun| issue(clients, begun, fanout));
         }
     }
 
     /// What one client keeps of a key, or all that it keeps, may be outdated.
     pub fn outdated(&self, client: &Client, key: Option<&[u8]>, fanout: &mut Fanout<'_>) {
-        tell(&mut self.state().clients, &Ids::from_slice(&[client.id]), key, fanout);
+        tell(&mut self.state().clients, &[client.id], key, fanout);
     }
 
     /// Everything may be outdated.
@@ -244,7 +248,7 @@ impl Tracker {
             return;
         }
         let mut state = self.state();
-        let State { table, clients, is_reminder_due } = &mut *state;
+        let State { table, clients, is_reminder_due, .. } = &mut *state;
         *is_reminder_due = true;
         drop_aside(table.forget_all());
         let ids: Ids =
@@ -341,68 +345,4 @@ impl Tracker {
         let confirmed = self.confirmed();
         view.map.nodes.iter().all(|(id, record)| *id == me || !record.is_up() || confirmed.contains_key(id))
     }
-}
-
-/// Tells clients that a key, or everything, is outdated.
-fn tell(clients: &mut BTreeMap<u64, Tracked>, ids: &Ids, key: Option<&[u8]>, fanout: &mut Fanout<'_>) {
-    for id in ids {
-        let Some(tracked) = clients.get_mut(id) else { continue };
-        match &tracked.redirect {
-            None => {
-                if tracked.client.version() == ProtocolVersion::Resp3 {
-                    fanout.push(&tracked.client, pushed(key));
-                }
-            }
-            Some(redirect) => match redirect.upgrade() {
-                Some(target) if target.version() == ProtocolVersion::Resp3 => {
-                    fanout.push(&target, pushed(key));
-                }
-                Some(target) if target.has_flag(Flag::Subscribed) => {
-                    fanout.push(&target, published(key));
-                }
-                Some(_) => {}
-                None => {
-                    tracked.client.set_flag(Flag::TrackingBroken, true);
-                    let is_news = !std::mem::replace(&mut tracked.is_broken, true);
-                    if is_news && tracked.client.version() == ProtocolVersion::Resp3 {
-                        let frame = Frame::write(ProtocolVersion::Resp3, |reply| {
-                            reply.push(2);
-                            reply.bulk(b"tracking-redir-broken");
-                            reply.integer(tracked.client.redirect());
-                        });
-                        fanout.push(&tracked.client, frame);
-                    }
-                }
-            },
-        }
-    }
-}
-
-fn pushed(key: Option<&[u8]>) -> Frame {
-    Frame::write(ProtocolVersion::Resp3, |reply| {
-        reply.push(2);
-        reply.bulk(b"invalidate");
-        match key {
-            Some(key) => {
-                reply.array(1);
-                reply.bulk(key);
-            }
-            None => reply.null(),
-        }
-    })
-}
-
-fn published(key: Option<&[u8]>) -> Frame {
-    Frame::write(ProtocolVersion::Resp2, |reply| {
-        reply.array(3);
-        reply.bulk(b"message");
-        reply.bulk(CHANNEL);
-        match key {
-            Some(key) => {
-                reply.array(1);
-                reply.bulk(key);
-            }
-            None => reply.null(),
-        }
-    })
 }

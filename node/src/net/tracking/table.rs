@@ -1,14 +1,11 @@
 //! Which clients may have which keys in their caches; pure.
 //!
-//! For: keys that clients have read, prefixes that clients want to be told of.
-//! Not here: telling them (`super`).
-
-use std::collections::{BTreeMap, BTreeSet};
+//! For: keys that clients have read.
+//! Not here: prefixes that they want to be told of (`broadcast`), telling them (`super`).
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::net::prefixes::values_along;
 use crate::store::members::Members;
 
 /// Clients, by their ids.
@@ -26,7 +23,7 @@ pub struct Bounds {
     pub bytes: usize,
 }
 
-/// What clients may have cached.
+/// What clients may have cached. The keys of one that has left go when they change.
 #[derive(Default, Debug)]
 pub struct Table {
     /// With their readers in the order of their ids.
@@ -35,9 +32,6 @@ pub struct Table {
     bytes: usize,
     /// The key that is forgotten next, about in the order in which they came.
     next: usize,
-    prefixes: BTreeMap<Bytes, BTreeSet<u64>>,
-    /// The same, by client.
-    wanted: BTreeMap<u64, BTreeSet<Bytes>>,
 }
 
 impl Table {
@@ -71,14 +65,6 @@ impl Table {
         Some((key, ids))
     }
 
-    /// A client wants to be told of all keys with a prefix.
-    pub fn want(&mut self, prefix: &[u8], id: u64) {
-        let known = self.prefixes.get_key_value(prefix).map(|(known, _)| known.clone());
-        let prefix = known.unwrap_or_else(|| Bytes::copy_from_slice(prefix));
-        self.prefixes.entry(prefix.clone()).or_default().insert(id);
-        self.wanted.entry(id).or_default().insert(prefix);
-    }
-
     /// The key has changed: whom to tell. Those who have read it have to read it again to be told once more.
     /// The one that is `spared` is not told, so it stays noted: it may have read the key behind its own change.
     pub fn changed(&mut self, key: &[u8], spared: Option<u64>) -> Ids {
@@ -87,7 +73,6 @@ impl Table {
         if let Some(id) = spared.filter(|id| ids.contains(id)) {
             self.remember(key, id, |_| true);
         }
-        ids.extend(values_along(&self.prefixes, key).flatten().copied());
         ids.retain(|id| Some(*id) != spared);
         ids
     }
@@ -102,21 +87,11 @@ impl Table {
         self.remove(index)
     }
 
-    /// Forgets all keys; prefixes stay. Dropping what it gives may take long.
+    /// Forgets all keys. Dropping what it gives may take long.
     #[must_use]
     pub fn forget_all(&mut self) -> impl Send + use<> {
         self.bytes = 0;
         std::mem::take(&mut self.keys)
-    }
-
-    /// A client wants to be told of nothing any more. Keys that it has read go when they change.
-    pub fn leave(&mut self, id: u64) {
-        for prefix in self.wanted.remove(&id).unwrap_or_default() {
-            if self.prefixes.get_mut(&prefix).is_some_and(|wanting| wanting.remove(&id) && wanting.is_empty())
-            {
-                self.prefixes.remove(&prefix);
-            }
-        }
     }
 
     /// What the keys take, bytes.
@@ -129,17 +104,6 @@ impl Table {
     #[must_use]
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
-    }
-
-    /// The prefixes of a client.
-    pub fn prefixes(&self, id: u64) -> impl Iterator<Item = &Bytes> {
-        self.wanted.get(&id).into_iter().flatten()
-    }
-
-    /// Number of prefixes.
-    #[must_use]
-    pub fn prefix_count(&self) -> usize {
-        self.prefixes.len()
     }
 }
 
@@ -165,36 +129,11 @@ mod tests {
         assert_eq!(sorted(table.changed(b"a", None)), [1]);
     }
 
-    proptest::proptest! {
-        #[test]
-        fn all_prefixes_of_a_key_are_found(prefixes in proptest::collection::vec("[ab]{0,4}", 0..12), key in "[ab]{0,5}") {
-            let mut table = Table::default();
-            (0..).zip(&prefixes).for_each(|(id, prefix)| table.want(prefix.as_bytes(), id));
-            let expected = (0..).zip(&prefixes).filter_map(|(id, prefix)| key.starts_with(prefix).then_some(id));
-            assert_eq!(sorted(table.changed(key.as_bytes(), None)), Vec::from_iter(expected));
-        }
-    }
-
     #[test]
     fn readers_that_have_left_do_not_add_up() {
         let mut table = Table::default();
         (1..1000).for_each(|id| table.remember(b"a", id, |id| id == 7));
         assert_eq!((&table.changed(b"a", None)[..], table.bytes), (&[7, 999][..], 0));
-    }
-
-    #[test]
-    fn who_wants_a_prefix_is_told_each_time() {
-        let mut table = Table::default();
-        table.want(b"user:", 1);
-        table.want(b"", 2);
-        table.remember(b"user:7", 3, |_| true);
-        assert_eq!(sorted(table.changed(b"user:7", None)), [1, 2, 3]);
-        assert_eq!(sorted(table.changed(b"user:7", None)), [1, 2]);
-        assert_eq!(sorted(table.changed(b"use", None)), [2]);
-        assert_eq!(table.prefixes(1).collect::<Vec<_>>(), ["user:"]);
-        table.leave(1);
-        table.leave(2);
-        assert!(table.changed(b"user:7", None).is_empty() && table.prefix_count() == 0);
     }
 
     #[test]

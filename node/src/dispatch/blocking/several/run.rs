@@ -2,7 +2,8 @@
 //!
 //! For: asking the partitions of the keys what there is, taking from the first key that has something, and watching
 //! all of them while there is nothing.
-//! Not here: its parts (`several`), what happens under a partition's lock (`park`), who watches for whom (`lookouts`).
+//! Not here: its parts (`several`), the first look at streams (`read`), what happens under a partition's lock (`park`),
+//! who watches for whom (`lookouts`).
 //!
 //! Who waits for keys of one slot is served within the step that brings something. Who waits for several slots only
 //! watches (`KORUM READY`): it is told that something is there, and then takes it like anybody else. So nothing is
@@ -21,22 +22,17 @@ use korum_protocol::rope::Rope;
 use tokio::task::coop::consume_budget;
 
 use super::{Part, Several};
-use crate::command::LENGTHY_BYTES;
 use crate::dispatch::assemble::{DOWN, integer};
 use crate::dispatch::batch::Batch;
 use crate::dispatch::blocking::anchor::anchor;
-use crate::dispatch::blocking::once::Asked;
 use crate::dispatch::blocking::park::{Parked, is_nothing};
 use crate::dispatch::blocking::{
     Attempt, Blocking, FULL, LOOK_AGAIN, Over, Patience, Place, Step, attempt, error, settle,
 };
 use crate::dispatch::caller::Caller;
-use crate::dispatch::room::longest_answer;
 use crate::dispatch::route::{Route, route};
 use crate::env::Tick;
 use crate::env::random::random;
-use crate::executor::aside_if;
-use crate::net::clients::Flag;
 use crate::net::forward::Answer;
 use crate::node::Node;
 use crate::store::served::Token;
@@ -68,8 +64,11 @@ impl Blocking<'_> {
     /// Takes from the first key that has something. Parts that nobody serves now are left `unseen`.
     async fn take_first<'a>(&mut self, several: &'a Several, unseen: &mut Vec<&'a Part>) -> Option<Rope> {
         let deadline = self.node.request_deadline();
-        let asked = self.ask_all(several, |part| &part.look).await;
-        let mut found = Vec::new();
+        let (mut asked, mut found) = (Vec::with_capacity(several.parts.len()), Vec::new());
+        for part in &several.parts {
+            asked.push(self.ask(&self.node.view(), part.slot, &part.look));
+            consume_budget().await;
+        }
         for (part, asked) in several.parts.iter().zip(asked) {
             let step = self.answer(asked, part.slot, &part.look, false, deadline).await;
             let Step::Reply(reply) = step else {
@@ -93,55 +92,17 @@ impl Blocking<'_> {
         None
     }
 
-    /// Asks one part after the other, until those of this node have said more than an answer may.
-    async fn ask_all(&self, several: &Several, request: fn(&Part) -> &Bytes) -> Vec<Asked> {
-        let (mut all, mut bytes) = (Vec::with_capacity(several.parts.len()), 0);
-        for part in &several.parts {
-            let asked = all.push_mut(self.ask(&self.node.view(), part.slot, request(part)));
-            if let Asked::Here(batch) = asked {
-                bytes += batch.out.len();
-            }
-            if !several.takes && bytes > longest_answer(self.node) {
-                break;
-            }
-            consume_budget().await;
-        }
-        all
-    }
-
     /// Takes what one part has, which may be nothing.
     async fn take(&mut self, part: &Part, deadline: Tick) -> Step {
         let asked = self.ask(&self.node.view(), part.slot, &part.run);
         self.answer(asked, part.slot, &part.run, true, deadline).await
     }
 
-    /// Reads all parts, each at a moment of its own; `None` if none has anything.
-    async fn read_all(&mut self, several: &Arc<Several>) -> Option<Rope> {
-        let deadline = self.node.request_deadline();
-        let asked = self.ask_all(several, |part| &part.run).await;
-        let (mut replies, mut bytes) = (Vec::with_capacity(several.parts.len()), 0);
-        for (part, asked) in several.parts.iter().zip(asked) {
-            let reply = self.insist(asked, part.slot, &part.run, false, deadline).await;
-            if reply.copied().first() == Some(&b'-') {
-                return Some(reply);
-            }
-            bytes += reply.len();
-            replies.push(reply);
-            if bytes > longest_answer(self.node) {
-                break;
-            }
-            consume_budget().await;
-        }
-        let is_lengthy = bytes >= LENGTHY_BYTES || several.is_lengthy();
-        let (several, version) = (Arc::clone(several), self.caller.version);
-        aside_if(is_lengthy, move || several.joined(&replies, version).map(Rope::into_held)).await
-    }
-
     /// Waits until one of the parts has something, and takes or answers it. Those that were `unseen` at first
     /// get a last look when its time ends.
     async fn watch_all(&mut self, several: &Several, unseen: Vec<&Part>) -> Rope {
         let (node, caller) = (self.node, self.caller);
-        self.client.set_flag(Flag::Blocked, true);
+        node.clients.begin_wait(self.client);
         let watcher = |part| -> Watcher<'_> {
             if several.takes {
                 Box::pin(watch_in_line(node, caller, part))
