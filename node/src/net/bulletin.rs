@@ -7,17 +7,26 @@
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::{Bytes, BytesMut};
+use korum_protocol::resp::reply::encode_header;
 use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
 use korum_protocol::rope::Rope;
 
 use crate::executor::lock;
 
-/// About the most that one has, unless it has a single string, bytes.
-const FULL_BYTES: usize = 4 << 10;
+/// The room of a first one, bytes: some keys.
+const ROOM_MIN: usize = 128;
+/// One that follows a full one has so many times its room,
+const GROWTH: usize = 4;
+/// and so many bytes at most, unless its first string needs more.
+const ROOM_MAX: usize = 8 << 10;
+/// What stands around a string, at most, bytes.
+const AROUND_BYTES: usize = 14;
 
 /// Such a list.
 #[derive(Debug)]
 pub struct Bulletin {
+    /// What it takes from the beginning on, and so counts for, bytes.
+    room: usize,
     /// Until it is closed.
     open: Mutex<Option<List<BytesMut>>>,
     closed: OnceLock<List<Bytes>>,
@@ -35,22 +44,31 @@ struct List<B> {
 pub struct Share(Arc<Bulletin>);
 
 impl Bulletin {
-    /// An empty one.
-    pub fn new() -> Arc<Self> {
-        Arc::new(Self { open: Mutex::new(Some(List::default())), closed: OnceLock::new() })
+    /// One with a string, and room for a few more.
+    pub fn of(string: &[u8]) -> Arc<Self> {
+        Self::with_room(ROOM_MIN, string)
     }
 
-    /// Appends a string; by how many bytes it has grown, or `None` if it is closed or full.
-    pub fn add(&self, string: &[u8]) -> Option<usize> {
-        let mut open = lock(&self.open);
-        let List { count, strings } = open.as_mut()?;
-        let before = strings.len();
-        if before > 0 && before + string.len() > FULL_BYTES {
-            return None;
+    fn with_room(room: usize, string: &[u8]) -> Arc<Self> {
+        let room = room.max(string.len() + AROUND_BYTES);
+        let mut list = List { count: 0, strings: BytesMut::with_capacity(room) };
+        list.push(string);
+        Arc::new(Self { room, open: Mutex::new(Some(list)), closed: OnceLock::new() })
+    }
+
+    /// Appends a string; or, if it is closed or full, gives the next one, which begins with that.
+    #[must_use]
+    pub fn add(&self, string: &[u8]) -> Option<Arc<Self>> {
+        match &mut *lock(&self.open) {
+            None => Some(Self::of(string)),
+            Some(list) if list.strings.len() + string.len() + AROUND_BYTES > self.room => {
+                Some(Self::with_room(ROOM_MAX.min(GROWTH * self.room), string))
+            }
+            Some(list) => {
+                list.push(string);
+                None
+            }
         }
-        ReplyWriter::new(strings, ProtocolVersion::Resp2).bulk(string);
-        *count += 1;
-        Some(strings.len() - before)
     }
 
     /// For one more reader.
@@ -71,7 +89,22 @@ impl Bulletin {
     }
 }
 
+impl List<BytesMut> {
+    /// Without asking for more room than it takes.
+    fn push(&mut self, string: &[u8]) {
+        encode_header(b'$', string.len(), &mut self.strings);
+        self.strings.extend_from_slice(string);
+        self.strings.extend_from_slice(b"\r\n");
+        self.count += 1;
+    }
+}
+
 impl Share {
+    /// What its bulletin counts for, bytes.
+    pub fn room(&self) -> usize {
+        self.0.room
+    }
+
     /// Appends it as an array.
     pub fn write(self, out: &mut Rope) {
         let List { count, strings } = self.0.whole();
@@ -93,22 +126,27 @@ mod tests {
 
     #[test]
     fn all_readers_get_what_it_has_taken_until_the_first_of_them_reads() {
-        let bulletin = Bulletin::new();
-        assert_eq!(bulletin.add(b"a"), Some(7));
+        let bulletin = Bulletin::of(b"a");
         let shares = [bulletin.share(), bulletin.share()];
-        assert_eq!(bulletin.add(b"bc"), Some(8));
+        assert!(bulletin.add(b"bc").is_none());
         for share in shares {
             let mut out = Rope::new();
             share.write(&mut out);
-            assert_eq!((out.copied(), bulletin.add(b"late")), (&b"*2\r\n$1\r\na\r\n$2\r\nbc\r\n"[..], None));
+            assert_eq!(out.copied(), b"*2\r\n$1\r\na\r\n$2\r\nbc\r\n");
+            assert!(bulletin.add(b"late").is_some());
         }
     }
 
     #[test]
-    fn it_takes_no_more_when_it_is_full_or_a_reader_is_gone() {
-        let (full, left) = (Bulletin::new(), Bulletin::new());
-        assert!(full.add(&[0; 2 * FULL_BYTES]).is_some());
-        drop(left.share());
-        assert_eq!([full.add(b"a"), left.add(b"a")], [None; 2]);
+    fn they_get_more_room_while_they_are_filled_unread_and_never_outgrow_it() {
+        let mut all = vec![Bulletin::of(b"a")];
+        for length in (0..50).cycle().take(500).chain([20_000, 1]) {
+            let next = all[all.len() - 1].add(&vec![0; length]);
+            all.extend(next);
+        }
+        assert_eq!(Vec::from_iter(all.iter().map(|it| it.room)), [128, 512, 2048, 8192, 8192, 20_014, 8192]);
+        assert!(all.iter().all(|it| lock(&it.open).as_ref().unwrap().strings.capacity() == it.room));
+        drop(all[3].share());
+        assert_eq!(all[3].add(b"a reader is gone").map(|next| next.room), Some(128));
     }
 }

@@ -45,9 +45,13 @@ impl Frame {
         Self { pieces: rope.take_pieces().into_iter().collect(), bulletin: None, len }
     }
 
-    /// One that ends in a bulletin, which may still grow, and counts for so many bytes.
-    pub(super) fn ending_in(head: &'static [u8], bulletin: Share, bytes: usize) -> Self {
-        Self { pieces: [Bytes::from_static(head)].into(), bulletin: Some(bulletin), len: head.len() + bytes }
+    /// One that ends in a bulletin, and counts for all that this may grow to.
+    pub(super) fn ending_in(head: &'static [u8], bulletin: Share) -> Self {
+        Self {
+            pieces: [Bytes::from_static(head)].into(),
+            len: head.len() + bulletin.room(),
+            bulletin: Some(bulletin),
+        }
     }
 
     /// The bytes that it counts for.

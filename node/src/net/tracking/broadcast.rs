@@ -3,7 +3,7 @@
 //! For: who wants which prefix, and gathering its keys in bulletins, so that a change costs the same for any number of clients.
 //! Not here: keys that clients have read (`table`), handing a bulletin over (`tell`), when it is closed (`net::bulletin`).
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
@@ -21,21 +21,17 @@ pub(super) struct Broadcasts {
     wanted: BTreeMap<u64, BTreeSet<Bytes>>,
 }
 
-/// The clients that want one prefix. It is found by a shared look (`values_along`), so what changes is in cells.
+/// The clients that want one prefix. It is found by a shared look (`values_along`), so what changes is in a cell.
 #[derive(Default)]
 struct Audience {
     ids: BTreeSet<u64>,
     /// Their last bulletin, and the one of them that was not given it.
     latest: RefCell<(Weak<Bulletin>, Option<u64>)>,
-    /// Bytes that it has grown by.
-    uncounted: Cell<usize>,
 }
 
 /// A bulletin that is to be handed over.
 pub(super) struct Issue<'a> {
     pub bulletin: Arc<Bulletin>,
-    /// What it counts for at each reader: its first key, and what the one before it had grown by.
-    pub bytes: usize,
     audience: &'a Audience,
     spared: Option<u64>,
 }
@@ -94,16 +90,13 @@ impl Audience {
         if spared.is_some() && self.ids.len() == 1 {
             return None;
         }
-        let add_to =
-            |bulletin: &Bulletin| bulletin.add(key).map(|bytes| self.uncounted.update(|it| it + bytes));
         let mut latest = self.latest.borrow_mut();
-        if latest.1 == spared && latest.0.upgrade().is_some_and(|bulletin| add_to(&bulletin).is_some()) {
-            return None;
-        }
-        let bulletin = Bulletin::new();
-        add_to(&bulletin);
+        let bulletin = match latest.0.upgrade().filter(|_| latest.1 == spared) {
+            Some(last) => last.add(key)?,
+            None => Bulletin::of(key),
+        };
         *latest = (Arc::downgrade(&bulletin), spared);
-        Some(Issue { bulletin, bytes: self.uncounted.take(), audience: self, spared })
+        Some(Issue { bulletin, audience: self, spared })
     }
 }
 
@@ -187,16 +180,10 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_nobody_reads_meanwhile_take_few_bulletins_and_count_with_the_next() {
+    fn keys_that_nobody_reads_meanwhile_take_few_bulletins() {
         let mut all = Broadcasts::default();
         all.want(1, &[b""]);
-        let (mut given, mut counted) = (Vec::new(), 0);
-        for _ in 0..1000 {
-            for issue in all.changed([&b"fourteen bytes"[..]].into_iter(), None) {
-                given.push(issue.bulletin.share());
-                counted += issue.bytes;
-            }
-        }
-        assert_eq!((given.len(), counted), (6, (5 * 195 + 1) * 21));
+        let change = |_| all.changed([&b"fourteen bytes"[..]].into_iter(), None);
+        assert_eq!(Vec::from_iter((0..1000).flat_map(change).map(|it| it.bulletin.share())).len(), 6);
     }
 }

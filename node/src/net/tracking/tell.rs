@@ -50,7 +50,7 @@ fn outdated(version: ProtocolVersion, key: Option<&[u8]>) -> Frame {
 
 /// Gives a bulletin to its readers. If one cannot hear now it is closed, since that one may want the next key.
 pub(super) fn issue(clients: &mut BTreeMap<u64, Tracked>, begun: &Issue<'_>, fanout: &mut Fanout<'_>) {
-    let message = |version| Frame::ending_in(head(version), begun.bulletin.share(), begun.bytes);
+    let message = |version| Frame::ending_in(head(version), begun.bulletin.share());
     for id in begun.readers() {
         if !clients.get_mut(id).is_some_and(|tracked| tracked.hand(message, fanout)) {
             begun.bulletin.close();
