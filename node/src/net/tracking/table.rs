@@ -1,7 +1,7 @@
 //! Which clients may have which keys in their caches; pure.
 //!
 //! For: keys that clients have read.
-//! Not here: prefixes that they want to be told of (`broadcast`), telling them (`super`).
+//! Not here: prefixes that they want to be told of (`broadcast`), telling them (`tell`).
 
 use bytes::Bytes;
 use smallvec::SmallVec;
