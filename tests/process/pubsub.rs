@@ -24,12 +24,15 @@ fn listener(port: u16, subscribe: &str) -> Connection {
     connection
 }
 
+fn last_word(listener: &mut Connection) -> String {
+    listener.reply().expect("a message").items().last().expect("a payload").text()
+}
+
 /// What a listener gets until it has `count` messages, by publisher.
 fn gather(connection: &mut Connection, count: usize) -> Vec<Vec<usize>> {
     let mut by_publisher = vec![Vec::new(); 6];
     for _ in 0..count {
-        let reply = connection.reply().expect("a message");
-        let text = reply.items().last().expect("a payload").text();
+        let text = last_word(connection);
         let (publisher, number) = text.split_once(' ').expect("two numbers");
         by_publisher[publisher.parse::<usize>().expect("a number")].push(number.parse().expect("a number"));
     }
@@ -278,6 +281,32 @@ fn no_message_is_left_out_where_delivering_takes_long() {
     (0..2000).for_each(|_| drop(slow.reply().expect("it listens")));
     let _listener = listener(cluster.nodes[1].client, "SUBSCRIBE news");
     assert!(publish(cluster.nodes[0].client, 0).iter().all(|count| *count == 1));
+}
+
+#[test]
+fn others_are_served_while_a_pipeline_is_delivered_in_its_order() {
+    let cluster = Cluster::start_with(2, &["--threads", "1"]);
+    let patterns: String = (0..2000).map(|number| format!(" *{number}*")).collect();
+    let mut listener = listener(cluster.nodes[1].client, "SUBSCRIBE news");
+    listener.send(&request(&format!("PSUBSCRIBE{patterns}"))).expect("sent");
+    (0..2000).for_each(|_| drop(listener.reply().expect("it listens")));
+    let pipeline = Vec::from_iter((0..500).flat_map(|number| request(&format!("PUBLISH news {number}"))));
+    for mut publisher in [cluster.client(0), cluster.client(1)] {
+        // The first batches of a connection are short anyway.
+        let mut rounds = 0;
+        wait::so("the listener is answered in between", || {
+            publisher.send(&pipeline).expect("sent");
+            assert_eq!(last_word(&mut listener), "0");
+            listener.send(&request("PING between")).expect("sent");
+            let mut heard = Vec::from_iter((0..500).map(|_| last_word(&mut listener)));
+            let is_last = heard[499] == "between";
+            heard.retain(|word| word != "between");
+            assert_eq!(heard, Vec::from_iter((1..500).map(|number| number.to_string())));
+            assert!((0..500).all(|_| publisher.reply().expect("a count") == Reply::Integer(1)));
+            rounds += 1;
+            rounds > 2 && !is_last
+        });
+    }
 }
 
 #[test]

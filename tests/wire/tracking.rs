@@ -1,7 +1,7 @@
 //! Clients that keep what they read: what they are told, and the rules between the options.
 
 use korum_tests::harness::cluster::PATIENCE;
-use korum_tests::harness::resp::{Connection, Reply, encode};
+use korum_tests::harness::resp::{Connection, Reply, encode, request};
 use korum_tests::harness::server::Server;
 use korum_tests::harness::wait;
 
@@ -264,4 +264,30 @@ fn who_waits_hears_meanwhile_and_of_its_own_streams_behind_the_reply() {
     ask(&mut other, "XADD s 6 f v");
     assert!(!matches!(client.reply().expect("the entry"), Reply::Push(_)));
     assert_eq!(client.reply().expect("a push"), outdated(&["s"]));
+}
+
+#[test]
+fn a_request_does_not_overtake_the_message_about_a_write_that_was_answered() {
+    let server = Server::start_with(&["--threads", "2", "--adaptive-threads", "no"]);
+    std::thread::scope(|scope| {
+        for number in 0..6 {
+            let (key, (mut client, mut writer)) = (format!("key:{number}"), tracking(&server, "on"));
+            if number % 2 == 1 {
+                // Who has subscribed waits for requests in another way.
+                ask(&mut client, "SUBSCRIBE silence");
+            }
+            scope.spawn(move || {
+                let mut messages_before = |words: &str| {
+                    client.send(&request(words)).expect("sent");
+                    let replies = std::iter::repeat_with(|| client.reply().expect("a reply"));
+                    replies.take_while(|reply| matches!(reply, Reply::Push(_))).count()
+                };
+                for _ in 0..1000 {
+                    messages_before(&format!("GET {key}"));
+                    ask(&mut writer, &format!("INCR {key}"));
+                    assert_ne!(messages_before("PING"), 0);
+                }
+            });
+        }
+    });
 }

@@ -89,7 +89,7 @@ pub struct Batch {
     /// How long its commands have taken, as far as that was foreseen or measured.
     pub(super) effort: Duration,
     /// When it began, and at what effort the clock is asked how much that really is.
-    timed: (Tick, Duration),
+    pub(super) timed: (Tick, Duration),
     /// The command that is run next waits if it finds nothing.
     pub(super) parking: Option<Parking>,
     /// What came of that.

@@ -22,10 +22,8 @@ use crate::node::Node;
 
 /// Most partitions that one `SCAN` asks: enough to pass over a sparse keyspace in few calls.
 const SCAN_PARTITIONS_MAX: usize = 1024;
-/// Keys that a `SCAN` without `COUNT` looks at, as in Redis.
-const SCAN_COUNT: u64 = 10;
-/// The same where each call costs a round trip between nodes.
-const SCAN_COUNT_FAR: u64 = 100;
+/// Keys that a `SCAN` without `COUNT` looks at. With Redis' ten a walk would spend nearly all its time on round trips.
+const SCAN_COUNT: u64 = 100;
 /// Most keys that one `SCAN` looks at, whatever its `COUNT`, which is a hint: some milliseconds.
 const SCAN_COUNT_MAX: u64 = 10_000;
 /// Partitions that `RANDOMKEY` asks when most are not empty.
@@ -89,10 +87,8 @@ pub(super) fn scan(
 }
 
 /// Keys that a `SCAN` looks at, and how many partitions have that many, by what this node holds itself.
-pub(super) fn scan_reach(node: &Node, view: &View, options: &ScanOptions, caller: Caller) -> (u64, usize) {
-    let asks_others = caller.port == Port::Client && view.map.nodes.len() > 1;
-    let count =
-        options.count.unwrap_or(if asks_others { SCAN_COUNT_FAR } else { SCAN_COUNT }).min(SCAN_COUNT_MAX);
+pub(super) fn scan_reach(node: &Node, options: &ScanOptions, caller: Caller) -> (u64, usize) {
+    let count = options.count.unwrap_or(SCAN_COUNT).min(SCAN_COUNT_MAX);
     let density = node.store().keys_per_partition(Some(caller.database)).max(0.01);
     (count, (count as f64 / density).ceil() as usize)
 }
@@ -245,7 +241,7 @@ impl Fan<'_> {
         let next = PartitionId::try_from(first).unwrap_or(PartitionId::MAX);
         let mut partitions = partitions_from(next, self.node, self.view, self.caller)
             .filter(|&id| !vacant.contains(id.into()));
-        let (count, window) = scan_reach(self.node, self.view, &options, self.caller);
+        let (count, window) = scan_reach(self.node, &options, self.caller);
         let window = self.beside(vacant, window, count as usize).clamp(1, SCAN_PARTITIONS_MAX);
         let (first, next) = (PartitionId::try_from(first).ok(), partitions.next());
         let position = if next == first { position } else { 0 }.to_string();

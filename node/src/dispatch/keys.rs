@@ -36,7 +36,7 @@ const SPARED_MIN: usize = 256;
 pub fn is_sparse_scan(node: &Node, spec: &CommandSpec, args: &Args<'_>, caller: Caller) -> bool {
     spec.id == CommandId::Scan
         && ScanOptions::parse(args).is_ok_and(|options| {
-            let (keys, partitions) = everywhere::scan_reach(node, &node.view_guard(), &options, caller);
+            let (keys, partitions) = everywhere::scan_reach(node, &options, caller);
             partitions >= SPARED_MIN.max(2 * keys as usize)
         })
 }

@@ -34,7 +34,7 @@ use crate::admin::stats::Counter;
 use crate::command::unit::put_word;
 use crate::command::{Later, pubsub};
 use crate::env::Tick;
-use crate::executor::{aside_if, worker_number};
+use crate::executor::{Effort, aside_if, worker_number};
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
 use crate::net::herald::{Place, wait_at};
 use crate::net::pubsub::{Message, Topic};
@@ -137,8 +137,8 @@ fn is_here(batch: &mut Batch, node: &Node, view: &View, args: &Args<'_>, caller:
 }
 
 impl Batch {
-    /// Publishes for the command opened last: here at once, if nothing before it is under way, and at other nodes when
-    /// the batch is finished.
+    /// Publishes for the command opened last: here at once, if nothing before it is under way and the batch has not run for
+    /// long, and at other nodes when the batch is finished.
     pub(super) fn publish(
         &mut self,
         node: &Node,
@@ -153,6 +153,9 @@ impl Batch {
         if !has_others && !is_late && !node.clients.hub.has_listeners(is_shard) {
             return self.reply(caller.version).integer(0);
         }
+        // To end the batch instead would cost a write to each listener for every few messages.
+        let (began, _) = self.timed;
+        let is_late = is_late || node.clock().now().since(began) >= Effort::MAX;
         let (channel, payload) = (self.means.source.keep(&args[1]), self.means.source.keep(&args[2]));
         let message = Message { is_shard, channel, payload };
         let count = if is_late { 0 } else { deliver(node, &message, Some(&mut self.behind_listeners)) };
@@ -203,6 +206,15 @@ impl Batch {
         }
     }
 
+    /// Hands over what is left of the messages that another node has sent.
+    pub async fn deliver_told(&mut self, node: &Node) {
+        if self.has_published() {
+            let published = std::mem::take(&mut self.published);
+            let counts = deliver_rest(node, &published, &mut self.behind_listeners).await;
+            self.count_receivers(&published, &counts);
+        }
+    }
+
     /// Runs a command of the family that another node has sent: for this node only.
     pub(super) fn run_told(
         &mut self,
@@ -239,15 +251,29 @@ pub(super) fn deliver(node: &Node, message: &Message, place: Option<&mut Option<
     delivered.receivers as i64
 }
 
+/// The same for each message that was not handed over yet; the thread's other tasks get their turns in between.
+async fn deliver_rest(node: &Node, published: &[Published], place: &mut Option<Place>) -> Vec<i64> {
+    let (mut counts, mut effort) = (vec![0; published.len()], Effort::default());
+    for (it, count) in published.iter().zip(&mut counts).filter(|(it, _)| !it.is_delivered) {
+        if effort.is_spent() {
+            // It would be reached before those are woken who get the next messages.
+            *place = None;
+        }
+        effort.rest().await;
+        let began = node.clock().now();
+        *count = deliver(node, &it.message, Some(place));
+        effort.add(node.clock().now().since(began));
+    }
+    counts
+}
+
 /// Hands over what was not yet, here and at all other nodes that are up. For each message, how many received it: at
 /// other nodes if those are counted, and here if it was not delivered before.
 ///
 /// Dropping it in between means that some nodes do not get the rest.
 pub(super) async fn spread(node: &Node, published: &[Published]) -> Vec<i64> {
     let mut place = None;
-    let here =
-        |it: &Published| if it.is_delivered { 0 } else { deliver(node, &it.message, Some(&mut place)) };
-    let mut counts: Vec<i64> = published.iter().map(here).collect();
+    let mut counts = deliver_rest(node, published, &mut place).await;
     let until = node.clock().now() + PEERS_WAIT;
     let mut first = 0;
     while first < published.len() {

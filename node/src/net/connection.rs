@@ -124,6 +124,8 @@ enum Due {
     Look,
     /// Wait until there is a place in the line of long requests (`intake`).
     Lobby,
+    /// Write the messages that wait, if any, and run what has come: it may have been sent because of what they tell.
+    Tell,
     /// Read what else has come, and run it all.
     ReadOn,
     /// Run what has come.
@@ -230,10 +232,14 @@ impl Connection {
                         None => (self, due) = seat.sit(self).await,
                     }
                 }
-                Due::Read => due = if self.read().await? { Due::Run } else { Due::End },
+                Due::Read => due = if self.read().await? { Due::Tell } else { Due::End },
                 Due::Lobby => {
                     Box::pin(self.pass_lobby()).await;
-                    due = if self.read().await? { Due::Run } else { Due::End };
+                    due = if self.read().await? { Due::Tell } else { Due::End };
+                }
+                Due::Tell => {
+                    self.tell().await?;
+                    due = Due::Run;
                 }
                 Due::Look => due = self.look(),
                 Due::ReadOn | Due::Run if self.place.client.is_killed() => {

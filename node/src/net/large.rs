@@ -211,7 +211,10 @@ impl Connection {
         self.place.client.set_flag(Flag::Told, false);
         // Thousands may be told at once.
         self.travel_light();
-        tokio::task::yield_now().await;
+        // Else it waits to be woken: behind a pause it would find the next message of a pipeline, and write each by itself.
+        if self.place.client.has_messages() {
+            tokio::task::yield_now().await;
+        }
         Ok(())
     }
 

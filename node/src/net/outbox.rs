@@ -15,6 +15,7 @@ use korum_protocol::rope::Rope;
 use smallvec::SmallVec;
 
 use super::bulletin::Share;
+use crate::command::slate::Slate;
 use crate::env::Tick;
 use crate::executor::{drop_aside, lock};
 
@@ -39,10 +40,18 @@ pub struct Frame {
 impl Frame {
     /// What `write` writes, in one version of RESP.
     pub fn write(version: ProtocolVersion, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Self {
-        let mut rope = Rope::new();
-        write(&mut ReplyWriter::holding(&mut rope, version));
-        let len = rope.len();
-        Self { pieces: rope.take_pieces().into_iter().collect(), bulletin: None, len }
+        let mut frame = Self::default();
+        Slate::default().lend(|rope| {
+            write(&mut ReplyWriter::holding(rope, version));
+            frame.len = rope.len();
+            // A copy has no spare room, which nobody would count while it waits.
+            if rope.is_flat() {
+                frame.pieces.push(Bytes::copy_from_slice(rope.copied()));
+            } else {
+                frame.pieces.extend(rope.clone().take_pieces());
+            }
+        });
+        frame
     }
 
     /// One that ends in a bulletin, and counts for all that this may grow to.
@@ -58,6 +67,25 @@ impl Frame {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.len
+    }
+}
+
+/// One message for many clients: it is written once for each version of RESP among them.
+pub(super) struct Versions<W> {
+    write: W,
+    written: [Option<Frame>; 2],
+}
+
+impl<W: Fn(&mut ReplyWriter<'_>)> Versions<W> {
+    /// Of what `write` writes.
+    pub(super) fn of(write: W) -> Self {
+        Self { write, written: [None, None] }
+    }
+
+    /// For one more client.
+    pub(super) fn frame(&mut self, version: ProtocolVersion) -> Frame {
+        let written = &mut self.written[usize::from(version == ProtocolVersion::Resp3)];
+        written.get_or_insert_with(|| Frame::write(version, &self.write)).clone()
     }
 }
 

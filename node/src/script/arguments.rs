@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use super::convert::cut;
+use super::convert::{NUMBER_BYTES, cut};
 use super::format::general;
 use super::raise;
 use super::stack::{Item, Stack};
@@ -23,12 +23,20 @@ pub fn text<'s>(stack: &'s Stack<'_>, number: usize) -> mlua::Result<Cow<'s, [u8
     }
 }
 
-/// A number, cut off as C cuts it.
+/// A number.
+///
+/// # Errors
+/// See [`text`].
+pub fn float(stack: &Stack<'_>, number: usize) -> mlua::Result<f64> {
+    stack.number(number - 1).ok_or_else(|| expected(stack, number, "number"))
+}
+
+/// The same, cut off as C cuts it.
 ///
 /// # Errors
 /// See [`text`].
 pub fn integer(stack: &Stack<'_>, number: usize) -> mlua::Result<i64> {
-    stack.number(number - 1).map(cut).ok_or_else(|| expected(stack, number, "number"))
+    float(stack, number).map(cut)
 }
 
 /// The same, unless it is missing or nil.
@@ -40,6 +48,11 @@ pub fn integer_or(stack: &Stack<'_>, number: usize, default: i64) -> mlua::Resul
         None | Some(Item::Nil) => Ok(default),
         Some(_) => integer(stack, number),
     }
+}
+
+/// What all of them take at most as texts, bytes.
+pub fn bytes_of(stack: &Stack<'_>) -> usize {
+    stack.arguments().map(|word| if let Item::String(text) = word { text.len() } else { NUMBER_BYTES }).sum()
 }
 
 #[cold]

@@ -20,8 +20,9 @@ use korum_protocol::rope::HELD_BYTES_MIN;
 use mlua::Lua;
 use smallvec::SmallVec;
 
+use super::arguments::bytes_of;
 use super::ceiling::make;
-use super::convert::{NUMBER_BYTES, REPLY_TIMES, bytes_in_lua, push_plain, push_reply};
+use super::convert::{REPLY_TIMES, bytes_in_lua, push_plain, push_reply};
 use super::format::general;
 use super::invoke::Host;
 use super::stack::{Item, Stack};
@@ -59,11 +60,6 @@ const BYTE: Duration = Duration::from_nanos(2);
 
 type Buffer = SmallVec<[u8; 256]>;
 type Ranges = SmallVec<[Range<usize>; 8]>;
-
-/// What the arguments of a command take at most as texts, bytes.
-fn bytes_of(words: &Stack<'_>) -> usize {
-    words.arguments().map(|word| if let Item::String(text) = word { text.len() } else { NUMBER_BYTES }).sum()
-}
 
 /// The arguments of a command, as one buffer of so many `bytes`, and where each stands in it.
 fn arguments(words: &Stack<'_>, bytes: usize) -> Result<(Buffer, Ranges), &'static str> {

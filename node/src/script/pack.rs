@@ -2,18 +2,22 @@
 //!
 //! For: `pack`, `unpack` and `size` with its formats: `< > = !n b B h H i In l L T f d s cn x` and blanks.
 
-use mlua::{Lua, LuaString, MultiValue, Table, Value};
+use mlua::{Lua, Table};
+use smallvec::SmallVec;
 
-use super::convert::NUMBER_BYTES;
 use super::invoke::room_for;
-use super::{collector, raise};
+use super::stack::{self, Item, Stack};
+use super::{arguments, raise};
 
 /// Most bytes of one number.
 const INTEGER_BYTES_MAX: usize = 32;
 /// Bytes of what is packed.
 const PACKED_BYTES_MAX: usize = 64 << 20;
 /// Values of one format.
-const VALUES_MAX: usize = 4096;
+const VALUES_MAX: i32 = 4096;
+
+/// A usual record takes no allocation.
+type Packed = SmallVec<[u8; 256]>;
 
 /// One step of a format.
 #[derive(Clone, Copy)]
@@ -106,207 +110,139 @@ impl<'f> Format<'f> {
             Step::Integer { size, .. } | Step::Float { size } => size,
             Step::Text | Step::Bytes(_) | Step::Padding => return 0,
         };
-        let size = size.min(self.alignment);
-        if size > 1 && size.is_power_of_two() { at.wrapping_neg() & (size - 1) } else { 0 }
+        // Redis' rule, also for sizes that are no powers of two.
+        let size = size.clamp(1, self.alignment);
+        (size - (at & (size - 1))) & (size - 1)
     }
 }
 
 /// The functions.
 pub fn functions(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    let packer = |lua: &Lua, values: MultiValue| {
-        // It is made here, and copied into the interpreter.
-        let bytes = |value: &Value| value.as_string().map_or(NUMBER_BYTES, |text| text.as_bytes().len());
-        room_for(lua, 0, 2 * values.iter().map(bytes).sum::<usize>())?;
-        lua.create_string(pack(&values).map_err(|problem| raise::at(lua, problem))?)
-    };
-    table.raw_set("pack", collector::function(lua, packer)?)?;
-    let sizer =
-        |lua: &Lua, format: LuaString| size(&format.as_bytes()).map_err(|problem| raise::at(lua, problem));
-    table.raw_set("size", collector::function(lua, sizer)?)?;
-    let unpacker = |lua: &Lua, (format, text, start): (LuaString, LuaString, Option<i64>)| {
-        let values = unpack(lua, &format.as_bytes(), &text.as_bytes(), start.unwrap_or(1))?;
-        values.map(MultiValue::from_vec).map_err(|problem| raise::at(lua, problem))
-    };
-    table.raw_set("unpack", collector::function(lua, unpacker)?)?;
+    table.raw_set("pack", stack::function(lua, pack)?)?;
+    table.raw_set("unpack", stack::function(lua, unpack)?)?;
+    table.raw_set("size", stack::function(lua, size)?)?;
     Ok(table)
 }
 
-fn number(value: Option<&Value>, at: usize) -> Result<f64, String> {
-    match value {
-        Some(Value::Integer(number)) => Ok(*number as f64),
-        Some(Value::Number(number)) => Ok(*number),
-        Some(Value::String(text)) if text.to_string_lossy().trim().parse::<f64>().is_ok() => {
-            Ok(text.to_string_lossy().trim().parse().unwrap_or_default())
-        }
-        other => {
-            let found = other.map_or("no value", Value::type_name);
-            Err(format!("bad argument #{at} to 'pack' (number expected, got {found})"))
-        }
-    }
-}
-
-fn pack(values: &MultiValue) -> Result<Vec<u8>, String> {
-    let Some(Value::String(format)) = values.front() else {
-        return Err("bad argument #1 to 'pack' (string expected)".to_owned());
-    };
-    let format = format.as_bytes();
+fn pack(stack: &Stack<'_>) -> mlua::Result<()> {
+    // It is made here, and copied into the interpreter.
+    room_for(stack.lua, 0, 2 * arguments::bytes_of(stack))?;
+    let format = arguments::text(stack, 1)?;
     let mut format = Format::new(&format);
-    let (mut out, mut next) = (Vec::new(), 1);
-    while let Some(step) = format.next()? {
+    let (mut out, mut next) = (Packed::new(), 2);
+    while let Some(step) = format.next().map_err(|problem| raise::at(stack.lua, problem))? {
         out.resize(out.len() + format.padding(step, out.len()), 0);
-        let value = values.get(next);
-        let text = || match value {
-            Some(Value::String(text)) => Ok(text.as_bytes().to_vec()),
-            Some(Value::Integer(number)) => Ok(number.to_string().into_bytes()),
-            other => {
-                let found = other.map_or("no value", Value::type_name);
-                Err(format!("bad argument #{} to 'pack' (string expected, got {found})", next + 1))
-            }
-        };
+        let start = out.len();
         match step {
             Step::Padding => {
                 out.push(0);
                 continue;
             }
             Step::Integer { size, .. } => {
-                let number = number(value, next + 1)?;
+                let number = arguments::float(stack, next)?;
                 // Negative numbers as signed ones, large ones as unsigned ones, as C casts them.
-                let number = if number < 0.0 { number as i128 } else { (number as u64).into() };
-                let filler = if number < 0 { 0xFF } else { 0 };
-                let mut bytes = vec![filler; size];
-                let low = number.to_le_bytes();
-                let used = size.min(8);
-                bytes[..used].copy_from_slice(&low[..used]);
-                if !format.is_little {
-                    bytes.reverse();
-                }
-                out.extend_from_slice(&bytes);
+                let number = if number < 0.0 { (number as i64).cast_unsigned() } else { number as u64 };
+                out.extend_from_slice(&number.to_le_bytes());
+                out.resize(start + size, 0);
             }
             Step::Float { size: 4 } => {
-                let number = number(value, next + 1)? as f32;
-                out.extend_from_slice(&if format.is_little {
-                    number.to_le_bytes()
-                } else {
-                    number.to_be_bytes()
-                });
+                out.extend_from_slice(&(arguments::float(stack, next)? as f32).to_le_bytes());
             }
-            Step::Float { .. } => {
-                let number = number(value, next + 1)?;
-                out.extend_from_slice(&if format.is_little {
-                    number.to_le_bytes()
-                } else {
-                    number.to_be_bytes()
-                });
-            }
+            Step::Float { .. } => out.extend_from_slice(&arguments::float(stack, next)?.to_le_bytes()),
             Step::Text => {
-                out.extend_from_slice(&text()?);
+                out.extend_from_slice(&arguments::text(stack, next)?);
                 out.push(0);
             }
             Step::Bytes(length) => {
-                let text = text()?;
-                let length = length.unwrap_or(text.len());
-                out.extend_from_slice(
-                    text.get(..length)
-                        .ok_or_else(|| format!("bad argument #{} to 'pack' (string too short)", next + 1))?,
-                );
+                let text = arguments::text(stack, next)?;
+                let is_short = || raise::bad_argument(stack.lua, next, "string too short");
+                out.extend_from_slice(text.get(..length.unwrap_or(text.len())).ok_or_else(is_short)?);
             }
+        }
+        if !format.is_little && matches!(step, Step::Integer { .. } | Step::Float { .. }) {
+            out[start..].reverse();
         }
         next += 1;
         if out.len() > PACKED_BYTES_MAX {
-            return Err("the packed string is too long".to_owned());
+            return Err(raise::at(stack.lua, "the packed string is too long"));
         }
     }
-    Ok(out)
+    stack.push(Item::String(&out))
 }
 
-fn size(format: &[u8]) -> Result<usize, String> {
-    let mut format = Format::new(format);
+fn size(stack: &Stack<'_>) -> mlua::Result<()> {
+    let varies = |option| raise::bad_argument(stack.lua, 1, &format!("option '{option}' has no fixed size"));
+    let format = arguments::text(stack, 1)?;
+    let mut format = Format::new(&format);
     let mut total = 0_usize;
-    while let Some(step) = format.next()? {
+    while let Some(step) = format.next().map_err(|problem| raise::at(stack.lua, problem))? {
         total = total.saturating_add(format.padding(step, total));
         total = total.saturating_add(match step {
             Step::Integer { size, .. } | Step::Float { size } => size,
             Step::Padding => 1,
             Step::Bytes(Some(length)) => length,
-            Step::Text => return Err("variable-size format for 's'".to_owned()),
-            Step::Bytes(None) => return Err("variable-length format for 'c0'".to_owned()),
+            Step::Text => return Err(varies("s")),
+            Step::Bytes(None) => return Err(varies("c0")),
         });
     }
-    Ok(total)
+    stack.push(Item::Number(total as f64))
 }
 
-fn unpack(lua: &Lua, format: &[u8], text: &[u8], start: i64) -> mlua::Result<Result<Vec<Value>, String>> {
-    let refused = |why: &str| Ok(Err(why.to_owned()));
-    let mut format = Format::new(format);
-    let Some(mut at) = start.checked_sub(1).and_then(|start| usize::try_from(start).ok()) else {
-        return refused("offset must be 1 or greater");
-    };
-    let mut values = Vec::new();
-    loop {
-        let step = match format.next() {
-            Ok(Some(step)) => step,
-            Ok(None) => break,
-            Err(problem) => return Ok(Err(problem)),
-        };
+fn unpack(stack: &Stack<'_>) -> mlua::Result<()> {
+    let refuse = |why: &str| raise::at(stack.lua, why);
+    let is_short = || raise::bad_argument(stack.lua, 2, "data string too short");
+    let (format, text) = (arguments::text(stack, 1)?, arguments::text(stack, 2)?);
+    let mut format = Format::new(&format);
+    let start = arguments::integer_or(stack, 3, 1)?.checked_sub(1).and_then(|at| usize::try_from(at).ok());
+    let mut at = start.ok_or_else(|| raise::bad_argument(stack.lua, 3, "offset must be 1 or greater"))?;
+    let mut count = 0;
+    while let Some(step) = format.next().map_err(|problem| refuse(&problem))? {
         at = at.saturating_add(format.padding(step, at));
-        let Some(rest) = text.get(at..) else { return refused("data string too short") };
+        let rest = text.get(at..).ok_or_else(is_short)?;
         let length = match step {
-            Step::Integer { size, .. } | Step::Float { size } => size,
+            Step::Integer { size, .. } | Step::Float { size } | Step::Bytes(Some(size)) => size,
             Step::Padding => 1,
-            Step::Text => match memchr::memchr(0, rest) {
-                Some(length) => length,
-                None => return refused("unfinished string in data"),
-            },
-            Step::Bytes(Some(length)) => length,
-            Step::Bytes(None) => match values.pop() {
-                Some(Value::Number(length)) if length >= 0.0 => length as usize,
-                _ => return refused("format 'c0' needs a previous size"),
-            },
-        };
-        let Some(bytes) = rest.get(..length) else { return refused("data string too short") };
-        at += length + usize::from(matches!(step, Step::Text));
-        match step {
-            Step::Padding => {}
-            Step::Integer { is_signed, .. } => {
-                values.push(Value::Number(integer(bytes, format.is_little, is_signed)))
+            Step::Text => memchr::memchr(0, rest).ok_or_else(|| refuse("unfinished string in data"))?,
+            Step::Bytes(None) => {
+                let length = if count > 0 { stack.pop(as_length) } else { None };
+                count -= 1;
+                length.ok_or_else(|| refuse("format 'c0' needs a previous size"))?
             }
-            Step::Float { .. } => values.push(Value::Number(float(bytes, format.is_little))),
-            Step::Text | Step::Bytes(_) => values.push(Value::String(lua.create_string(bytes)?)),
-        }
-        if values.len() > VALUES_MAX {
-            return refused("too many results");
+        };
+        let bytes = rest.get(..length).ok_or_else(is_short)?;
+        at += length + usize::from(matches!(step, Step::Text));
+        stack.push(match step {
+            Step::Padding => continue,
+            Step::Integer { is_signed, .. } => Item::Number(integer(bytes, format.is_little, is_signed)),
+            Step::Float { size: 4 } => {
+                Item::Number(f32::from_bits(bits(bytes, format.is_little) as u32).into())
+            }
+            Step::Float { .. } => Item::Number(f64::from_bits(bits(bytes, format.is_little))),
+            Step::Text | Step::Bytes(_) => Item::String(bytes),
+        })?;
+        count += 1;
+        if count > VALUES_MAX {
+            return Err(refuse("too many results"));
         }
     }
-    values.push(Value::Number((at + 1) as f64));
-    Ok(Ok(values))
+    stack.push(Item::Number((at + 1) as f64))
+}
+
+fn as_length(item: Item<'_>) -> Option<usize> {
+    match item {
+        Item::Number(length) if length >= 0.0 => Some(length as usize),
+        _ => None,
+    }
+}
+
+/// The lowest eight bytes.
+fn bits(bytes: &[u8], is_little: bool) -> u64 {
+    let append = |bits: u64, &byte: &u8| bits << 8 | u64::from(byte);
+    if is_little { bytes.iter().rev().fold(0, append) } else { bytes.iter().fold(0, append) }
 }
 
 fn integer(bytes: &[u8], is_little: bool, is_signed: bool) -> f64 {
-    let mut low = [0; 8];
-    let used = bytes.len().min(8);
-    for (place, at) in low.iter_mut().zip(0..used) {
-        *place = if is_little { bytes[at] } else { bytes[bytes.len() - 1 - at] };
-    }
-    let number = u64::from_le_bytes(low);
-    if !is_signed {
-        return number as f64;
-    }
-    let unused = 64 - 8 * used as u32;
-    if used == 0 { 0.0 } else { ((number << unused).cast_signed() >> unused) as f64 }
-}
-
-fn float(bytes: &[u8], is_little: bool) -> f64 {
-    let ordered = |mut bytes: Vec<u8>| {
-        if !is_little {
-            bytes.reverse();
-        }
-        bytes
-    };
-    let bytes = ordered(bytes.to_vec());
-    match (<[u8; 4]>::try_from(&bytes[..]), <[u8; 8]>::try_from(&bytes[..])) {
-        (Ok(four), _) => f32::from_le_bytes(four).into(),
-        (_, Ok(eight)) => f64::from_le_bytes(eight),
-        _ => 0.0,
-    }
+    let (number, unused) = (bits(bytes, is_little), 64 - 8 * bytes.len().clamp(1, 8));
+    if is_signed { ((number << unused).cast_signed() >> unused) as f64 } else { number as f64 }
 }

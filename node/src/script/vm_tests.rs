@@ -302,6 +302,7 @@ fn libraries_convert_there_and_back() {
         ("return cmsgpack.pack({a = 1})", "$4|\u{fffd}\u{fffd}a\u{1}|"),
         ("return struct.pack('>HBi3', 258, 7, -2)", "$6|\u{1}\u{2}\u{7}\u{fffd}\u{fffd}\u{fffd}|"),
         ("local a, b, c, n = struct.unpack('<Hsc2', '\\1\\2ab\\0xyz') return {a, b, c, n}", "*4|:513|$2|ab|$2|xy|:8|"),
+        ("return {struct.unpack('>i5fbxc0', struct.pack('>i5fbxc0', -5, '2', 3, 1.5))}", "*4|:-5|:2|$3|1.5|:15|"),
         ("return struct.size('!4bi4d')", ":16|"),
         ("return pcall(struct.unpack, 'I4', 'ab')", "$-1|"),
         ("return {bit.band(255, 15, 9), bit.bor(1, 2), bit.bxor(5, 1), bit.bnot(0), bit.lshift(1, 31), bit.rshift(-1, 28)}",

@@ -262,17 +262,19 @@ impl Store {
     #[must_use]
     pub fn keys_per_partition(&self, database: Option<u8>) -> f64 {
         const SAMPLES: usize = 32;
+        // So few tell enough if each has as many keys.
+        const DENSE_SAMPLES: usize = 4;
         let step = (self.len() / 256).max(1);
-        let (mut keys, mut count) = (0, 0);
+        let (mut keys, mut count, mut fewest) = (0, 0, usize::MAX);
         for id in (0..self.len()).step_by(step) {
             let Some(partition) = self.lock_unless_occupied(id as PartitionId) else { continue };
             if matches!(partition.role, Role::Primary(_) | Role::Replica { .. }) {
                 let keyspace = &partition.keyspace;
-                keys +=
+                let own =
                     database.map_or(keyspace.len(), |it| keyspace.count(keyspace.databases.room(it)).keys);
-                count += 1;
+                (keys, count, fewest) = (keys + own, count + 1, fewest.min(own));
             }
-            if count == SAMPLES {
+            if count == SAMPLES || count.min(fewest) >= DENSE_SAMPLES {
                 break;
             }
         }

@@ -19,7 +19,11 @@ pub fn matches_in_any_case(pattern: &[u8], text: &[u8]) -> bool {
 /// How many bytes at the front of a pattern stand for themselves: all that it [`matches()`] begins with them.
 #[must_use]
 pub fn literal_len(pattern: &[u8]) -> usize {
-    pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count()
+    pattern.iter().take_while(|&&byte| is_literal(byte)).count()
+}
+
+fn is_literal(byte: u8) -> bool {
+    !matches!(byte, b'*' | b'?' | b'[' | b'\\')
 }
 
 fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
@@ -28,7 +32,7 @@ fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
         return pattern.is_empty() || pattern == b"*";
     }
     let (mut p, mut t) = (0, 0);
-    // Where to go on when what follows the last star does not match: behind the star, one byte later.
+    // Where to go on when what follows the last star does not match: behind the star, and from which byte on.
     let mut retry: Option<(usize, usize)> = None;
     loop {
         if pattern.get(p) == Some(&b'*') {
@@ -39,29 +43,25 @@ fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
                 return true;
             }
             retry = Some((p, t));
-            continue;
-        }
-        if p == pattern.len() && t == text.len() {
+        } else if p == pattern.len() && t == text.len() {
             return true;
-        }
-        if p < pattern.len()
+        } else if p < pattern.len()
             && let Some(&byte) = text.get(t)
             && let Some(next) = step(pattern, p, byte, ignore_case)
         {
             (p, t) = (next, t + 1);
             continue;
         }
-        match retry {
-            Some((star, from)) if from < text.len() => {
-                (p, t) = (star, from + 1);
-                retry = Some((star, from + 1));
-            }
-            _ => return false,
-        }
+        let Some((star, from)) = retry else { return false };
+        let may_begin = |&byte: &u8| byte == pattern[star] || ignore_case || !is_literal(pattern[star]);
+        let Some(skipped) = text[from..].iter().position(may_begin) else { return false };
+        (p, t) = (star, from + skipped);
+        retry = Some((star, t + 1));
     }
 }
 
 /// Matches the item of the pattern at `p`, not a star, against one byte; returns where the next item is.
+#[inline(always)]
 fn step(pattern: &[u8], p: usize, byte: u8, ignore_case: bool) -> Option<usize> {
     let fold = |byte: u8| if ignore_case { byte.to_ascii_lowercase() } else { byte };
     let literal = |at: usize| (fold(pattern[at]) == fold(byte)).then_some(at + 1);

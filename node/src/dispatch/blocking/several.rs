@@ -24,8 +24,8 @@ use super::super::batch::{Batch, KEY_TOO_LONG};
 use super::super::caller::Caller;
 use super::super::execute;
 use super::super::route::Port;
-use super::error;
 use super::park::{Gauge, Share, is_nothing};
+use super::{error, may_wait};
 use crate::command::args::is;
 use crate::command::blocking::ready_request;
 use crate::env::random::random;
@@ -66,7 +66,7 @@ struct Part {
     look: Bytes,
     /// The command itself, on these keys, as it does not wait.
     run: Bytes,
-    /// Waits for something, and takes nothing.
+    /// Waits for something, and takes nothing; empty if the command does not wait.
     watch: Bytes,
 }
 
@@ -155,6 +155,7 @@ impl Several {
             }
             slots[place].1.push(number);
         }
+        let waits = may_wait(spec, args);
         let part = |(slot, numbers): (u16, Numbers)| {
             let keys: Words<'_> = numbers.iter().map(|&number| &args[at[number]]).collect();
             let [look, run, watch] = match kind {
@@ -165,7 +166,7 @@ impl Several {
                 None => {
                     let ids: Words<'_> = numbers.iter().map(|&number| &args[at[number] + at.len()]).collect();
                     let read = |waits| read(args, at[0], waits, &keys, &ids);
-                    [Bytes::new(), read(false), read(true)]
+                    [Bytes::new(), read(false), if waits { read(true) } else { Bytes::new() }]
                 }
             };
             Part { slot, numbers, look, run, watch }

@@ -154,7 +154,13 @@ impl Connection {
         heard.map(|heard| {
             let Heard::Bytes(count) = heard else { return Due::End };
             self.count_read(count);
-            if self.may_read_on() { Due::ReadOn } else { Due::Run }
+            if self.place.client.has_messages() {
+                Due::Tell
+            } else if self.may_read_on() {
+                Due::ReadOn
+            } else {
+                Due::Run
+            }
         })
     }
 
@@ -205,10 +211,7 @@ impl Connection {
             return Ok(false);
         }
         loop {
-            if self.place.client.has_messages() {
-                self.step_aside();
-                Box::pin(self.write_messages()).await?;
-            }
+            self.tell().await?;
             if self.place.client.is_killed() {
                 return Ok(false);
             }
@@ -237,6 +240,16 @@ impl Connection {
                 Heard::Wake | Heard::Ready => {}
             }
         }
+    }
+
+    /// Writes messages, if any wait.
+    pub(super) async fn tell(&mut self) -> io::Result<()> {
+        if self.place.client.has_messages() {
+            self.step_aside();
+            Box::pin(self.write_messages()).await?;
+            self.borrow_kit();
+        }
+        Ok(())
     }
 
     fn listens(&self) -> bool {

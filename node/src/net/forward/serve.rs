@@ -133,6 +133,8 @@ pub async fn serve(node: Arc<Node>, connection: PeerConnection, tenure: Tenure) 
             let is_put_off = requests.is_lengthy();
             if !is_put_off {
                 requests.run(&node, &mut batch, None)?;
+                // Before the next frame, whose messages would overtake these.
+                batch.deliver_told(&node).await;
                 effort.add(batch.effort());
                 if !batch.is_closed() && batch.is_settled(&node, node.clock().now()) {
                     let bodies = encode_batch(requests.id, &batch);

@@ -18,11 +18,11 @@ use korum_protocol::command::korum::EPOCH_CHANNEL;
 use korum_protocol::id::NodeId;
 use korum_protocol::map::View;
 use korum_protocol::placement::slot::slot_of;
-use korum_protocol::resp::{ProtocolVersion, ReplyWriter};
+use korum_protocol::resp::ReplyWriter;
 
 use super::clients::{Client, Flag};
 use super::herald::Fanout;
-use super::outbox::Frame;
+use super::outbox::Versions;
 use super::session::PortKind;
 
 pub use registry::{Active, Counts, Full, Registry, Topic};
@@ -237,19 +237,16 @@ impl Hub {
     }
 }
 
-/// Hands what `write` writes to clients: once written for each version of RESP among them.
+/// Hands what `write` writes to clients.
 fn hand_over<'c>(
     clients: impl Iterator<Item = &'c Arc<Client>>,
     write: impl Fn(&mut ReplyWriter<'_>),
     fanout: &mut Fanout<'_>,
     delivered: &mut Delivered,
 ) {
-    let mut written: [Option<Frame>; 2] = [None, None];
+    let mut message = Versions::of(write);
     for client in clients {
-        let version = client.version();
-        let place = &mut written[usize::from(version == ProtocolVersion::Resp3)];
-        let frame = place.get_or_insert_with(|| Frame::write(version, &write)).clone();
         delivered.receivers += 1;
-        delivered.overruns += usize::from(fanout.push(client, frame));
+        delivered.overruns += usize::from(fanout.push(client, message.frame(client.version())));
     }
 }

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use korum_protocol::resp::ProtocolVersion::{self, Resp2, Resp3};
+use korum_protocol::resp::ReplyWriter;
 
 use super::Tracked;
 use super::broadcast::Issue;
 use crate::net::clients::Flag;
 use crate::net::herald::Fanout;
-use crate::net::outbox::Frame;
+use crate::net::outbox::{Frame, Versions};
 
 /// What stands before the keys. In RESP2 they go to another client, which listens to this channel.
 fn head(version: ProtocolVersion) -> &'static [u8] {
@@ -28,24 +29,17 @@ pub(super) fn tell(
     key: Option<&[u8]>,
     fanout: &mut Fanout<'_>,
 ) {
-    let mut written = [None, None];
-    for id in ids {
-        let message = |version| {
-            written[usize::from(version == Resp3)].get_or_insert_with(|| outdated(version, key)).clone()
-        };
-        if let Some(tracked) = clients.get_mut(id) {
-            tracked.hand(message, fanout);
-        }
-    }
-}
-
-fn outdated(version: ProtocolVersion, key: Option<&[u8]>) -> Frame {
-    Frame::write(version, |reply| {
-        reply.raw(head(version));
+    let mut message = Versions::of(|reply: &mut ReplyWriter<'_>| {
+        reply.raw(head(reply.version()));
         let Some(key) = key else { return reply.null() };
         reply.array(1);
         reply.bulk(key);
-    })
+    });
+    for id in ids {
+        if let Some(tracked) = clients.get_mut(id) {
+            tracked.hand(|version| message.frame(version), fanout);
+        }
+    }
 }
 
 /// Gives a bulletin to its readers. If one cannot hear now it is closed, since that one may want the next key.
