@@ -52,7 +52,7 @@ fn announce_all(node: &Node, effects: &mut Effects, databases: &Databases) {
         });
         for (channel, payload) in effects.notices.take_published() {
             let message = Message { is_shard: false, channel, payload };
-            deliver(node, &message, None);
+            deliver(node, &message, node.fanout());
             encode(&message, requests);
         }
         node.forwards().tell_all(requests);
@@ -73,7 +73,7 @@ fn deliver_if_heard(node: &Node, channel: &[u8], payload: &[u8], source: &Source
         deliver(
             node,
             &Message { is_shard: false, channel: source.keep(channel), payload: source.keep(payload) },
-            None,
+            node.fanout(),
         );
     }
 }

@@ -36,7 +36,7 @@ use crate::command::{Later, pubsub};
 use crate::env::Tick;
 use crate::executor::{Effort, aside_if, worker_number};
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
-use crate::net::herald::{Place, wait_at};
+use crate::net::herald::{Fanout, Place, wait_at};
 use crate::net::pubsub::{Message, Topic};
 use crate::node::Node;
 
@@ -154,11 +154,11 @@ impl Batch {
             return self.reply(caller.version).integer(0);
         }
         // To end the batch instead would cost a write to each listener for every few messages.
-        let (began, _) = self.timed;
-        let is_late = is_late || node.clock().now().since(began) >= Effort::MAX;
+        let ((began, _), fanout) = (self.timed, node.fanout().waiting_at(&mut self.behind_listeners));
+        let is_late = is_late || fanout.now.since(began) >= Effort::MAX;
         let (channel, payload) = (self.means.source.keep(&args[1]), self.means.source.keep(&args[2]));
         let message = Message { is_shard, channel, payload };
-        let count = if is_late { 0 } else { deliver(node, &message, Some(&mut self.behind_listeners)) };
+        let count = if is_late { 0 } else { deliver(node, &message, fanout) };
         if !has_others && !is_late {
             return self.reply(caller.version).integer(count);
         }
@@ -238,31 +238,30 @@ impl Batch {
     }
 }
 
-/// Hands a message to those who listen at this node; how many. A publisher who can wait may be given a `place` for that.
-pub(super) fn deliver(node: &Node, message: &Message, place: Option<&mut Option<Place>>) -> i64 {
-    let hub = &node.clients.hub;
-    if !hub.has_listeners(message.is_shard) {
-        return 0;
-    }
-    let delivered = hub.deliver(message, &mut node.fanout().waiting_at(place));
+/// Hands a message to those who listen at this node; how many.
+pub(super) fn deliver(node: &Node, message: &Message, mut fanout: Fanout<'_>) -> i64 {
+    let delivered = node.clients.hub.deliver(message, &mut fanout);
     if delivered.overruns > 0 {
         node.stats.of(worker_number()).add(Counter::OutputOverruns, delivered.overruns as u64);
     }
     delivered.receivers as i64
 }
 
-/// The same for each message that was not handed over yet; the thread's other tasks get their turns in between.
+/// The same for each message that was not handed over yet; the thread's other tasks get their turns in between. The publisher
+/// may be given a `place` to wait at.
 async fn deliver_rest(node: &Node, published: &[Published], place: &mut Option<Place>) -> Vec<i64> {
-    let (mut counts, mut effort) = (vec![0; published.len()], Effort::default());
+    let (mut counts, mut effort, mut is_long) = (vec![0; published.len()], Effort::default(), false);
     for (it, count) in published.iter().zip(&mut counts).filter(|(it, _)| !it.is_delivered) {
-        if effort.is_spent() {
-            // It would be reached before those are woken who get the next messages.
-            *place = None;
-        }
+        is_long |= effort.is_spent();
         effort.rest().await;
-        let began = node.clock().now();
-        *count = deliver(node, &it.message, Some(place));
+        let fanout = node.fanout().waiting_at(place);
+        let began = fanout.now;
+        // Else the same first listeners would be written to in every turn.
+        *count = deliver(node, &it.message, if is_long { fanout.all_in_line() } else { fanout });
         effort.add(node.clock().now().since(began));
+    }
+    if is_long {
+        *place = node.heralds.place();
     }
     counts
 }

@@ -73,7 +73,8 @@ pub struct Place(oneshot::Receiver<()>);
 pub struct Fanout<'h> {
     heralds: &'h Heralds,
     limits: Limits,
-    now: Tick,
+    /// When they are handed over.
+    pub now: Tick,
     /// What they have to write so far.
     writes: usize,
     /// Of a publisher who can wait.
@@ -114,7 +115,8 @@ impl Heralds {
         let _ = reached.await;
     }
 
-    fn place(&self) -> Option<Place> {
+    /// One behind all who stand in line now, if any do.
+    pub fn place(&self) -> Option<Place> {
         let mut ends = None;
         for mut line in self.0.iter().map(|herald| lock(&herald.line)).filter(|line| !line.is_empty()) {
             let (sender, _) = ends.get_or_insert_with(|| {
@@ -130,8 +132,14 @@ impl Heralds {
 impl<'h> Fanout<'h> {
     /// A publisher who can wait is given a `place` if the message is for many, and others are not woken yet.
     #[must_use]
-    pub fn waiting_at(self, place: Option<&'h mut Option<Place>>) -> Self {
-        Self { place, ..self }
+    pub fn waiting_at(self, place: &'h mut Option<Place>) -> Self {
+        Self { place: Some(place), ..self }
+    }
+
+    /// Nobody is woken at once, and no place is given.
+    #[must_use]
+    pub fn all_in_line(self) -> Self {
+        Self { writes: WRITES_MAX, ..self }
     }
 
     /// Hands a message to a client, who is woken now or in its turn. True if it is closed instead, since too much waits.
@@ -274,7 +282,7 @@ mod tests {
 
     fn publish(heralds: &Heralds, clients: &[Arc<Client>], bytes: usize) -> Option<Place> {
         let mut place = None;
-        hand_over(heralds.fanout(Limits::default(), Tick(0)).waiting_at(Some(&mut place)), clients, bytes);
+        hand_over(heralds.fanout(Limits::default(), Tick(0)).waiting_at(&mut place), clients, bytes);
         place
     }
 

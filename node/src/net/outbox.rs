@@ -21,10 +21,9 @@ use crate::executor::{drop_aside, lock};
 
 /// What a message costs beside its bytes: its place in the queue and its share of an allocation.
 const FRAME_COST: usize = 64;
-/// A queue that was long keeps room for so many, which nobody counts.
-const KEPT_FRAMES: usize = 16;
-/// Messages in one allocation: to move or to drop so many takes some tenths of a millisecond.
-const ROW_FRAMES: usize = 4096;
+/// Messages in one allocation. The queues of thousands of clients grow with the same message, and each keeps its last row,
+/// which nobody counts.
+const ROW_FRAMES: usize = 32;
 /// Bytes that may wait for one client where the operator has set no limit.
 const BYTES_MAX: usize = 1 << 30;
 
@@ -141,7 +140,7 @@ struct Queue {
 impl Queue {
     fn push(&mut self, frame: Frame) {
         if self.frames.len() == ROW_FRAMES {
-            self.earlier.push_back(std::mem::take(&mut self.frames));
+            self.earlier.push_back(std::mem::replace(&mut self.frames, VecDeque::with_capacity(ROW_FRAMES)));
         }
         self.count += 1;
         self.bytes += frame.len + FRAME_COST;
@@ -236,9 +235,8 @@ impl Outbox {
                 bulletin.write(out);
             }
         }
-        let needed = queue.frames.len().max(KEPT_FRAMES);
-        if queue.frames.capacity() > 4 * needed {
-            queue.frames.shrink_to(needed);
+        if queue.earlier.is_empty() {
+            queue.earlier.shrink_to_fit();
         }
         if queue.bytes <= queue.soft {
             queue.over_since = None;
@@ -302,7 +300,8 @@ mod tests {
         (0..2000).for_each(|_| _ = outbox.append(frame(1), &LIMITS, second(1)));
         assert_eq!(outbox.count(), 2000);
         outbox.take(usize::MAX, &mut Rope::new());
-        assert_eq!(outbox.queue().frames.capacity(), KEPT_FRAMES);
+        let queue = outbox.queue();
+        assert_eq!((queue.frames.capacity(), queue.earlier.capacity()), (ROW_FRAMES, 0));
     }
 
     #[test]

@@ -15,7 +15,7 @@ import time
 from bench import load
 from bench.report import Report, median
 from local import Problem
-from resp import Connection, encode
+from resp import Connection, ReplyError, encode
 
 VALUE = b"v" * (64 << 20)
 AT_ONCE = 1000
@@ -130,22 +130,25 @@ def steps(client, count):
 
 def broadcasts(client, port, many):
     """The same for messages to many listeners."""
-    def tell(listeners, *words):
-        client.call(*words)
-        for listener in listeners:
+    def tell(listeners, words, times):
+        for reply in client.pipeline([words] * times):
+            if isinstance(reply, ReplyError):
+                raise reply
+        for listener, _ in itertools.product(listeners, range(times)):
             listener.read()
 
     short, news = VALUE[:100], [["SUBSCRIBE", "news"]]
-    cases = [("PUBLISH of 100 B", many, news, ["PUBLISH", "news", short]),
-             ("PUBLISH of 1 MB", many // 10, news, ["PUBLISH", "news", VALUE[:1_000_000]]),
-             ("a script's message", many, news, ["EVAL", "return redis.call('PUBLISH', 'news', ARGV[1])", 1, "hot", short]),
-             ("an invalidation", many, [["HELLO", 3], ["CLIENT", "TRACKING", "ON"], ["GET", "hot"]], ["SET", "hot", short])]
-    for name, count, greetings, words in cases:
+    cases = [("PUBLISH of 100 B", many, news, ["PUBLISH", "news", short], 1),
+             ("200 PUBLISH in a pipeline", many, news, ["PUBLISH", "news", "hello"], 200),
+             ("PUBLISH of 1 MB", many // 10, news, ["PUBLISH", "news", VALUE[:1_000_000]], 1),
+             ("a script's message", many, news, ["EVAL", "return redis.call('PUBLISH', 'news', ARGV[1])", 1, "hot", short], 1),
+             ("an invalidation", many, [["HELLO", 3], ["CLIENT", "TRACKING", "ON"], ["GET", "hot"]], ["SET", "hot", short], 1)]
+    for name, count, greetings, words, times in cases:
         with contextlib.ExitStack() as stack:
             listeners = [stack.enter_context(Connection(port, timeout=120.0)) for _ in range(count)]
             for listener, greeting in itertools.product(listeners, greetings):
                 listener.call(*greeting)
-            yield f"{name} to {count} listeners", functools.partial(tell, listeners, *words)
+            yield f"{name} to {count} listeners", functools.partial(tell, listeners, words, times)
         time.sleep(FREEING_SECONDS)
 
 
