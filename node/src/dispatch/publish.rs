@@ -34,7 +34,7 @@ use crate::admin::stats::Counter;
 use crate::command::unit::put_word;
 use crate::command::{Later, pubsub};
 use crate::env::Tick;
-use crate::executor::{Effort, aside_if, worker_number};
+use crate::executor::{aside_if, worker_number};
 use crate::net::forward::{Answer, Answers, FRAME_BYTES, ForwardError, REQUEST_HEADER_BYTES};
 use crate::net::herald::{Fanout, Place, wait_at};
 use crate::net::pubsub::{Message, Topic};
@@ -45,6 +45,8 @@ use crate::node::Node;
 pub(super) const PEERS_WAIT: Duration = Duration::from_secs(1);
 /// Pause before a node whose connection is not open, or takes no more, is tried again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// For so long messages are handed over before others get the thread. Behind each such turn some listeners are written to.
+const TURN: Duration = Duration::from_millis(2);
 /// Lists of channels of so many bytes take a millisecond to unite.
 const UNITED_BYTES_MAX: usize = 32 << 10;
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
@@ -155,7 +157,7 @@ impl Batch {
         }
         // To end the batch instead would cost a write to each listener for every few messages.
         let ((began, _), fanout) = (self.timed, node.fanout().waiting_at(&mut self.behind_listeners));
-        let is_late = is_late || fanout.now.since(began) >= Effort::MAX;
+        let is_late = is_late || fanout.now.since(began) >= TURN;
         let (channel, payload) = (self.means.source.keep(&args[1]), self.means.source.keep(&args[2]));
         let message = Message { is_shard, channel, payload };
         let count = if is_late { 0 } else { deliver(node, &message, fanout) };
@@ -250,15 +252,15 @@ pub(super) fn deliver(node: &Node, message: &Message, mut fanout: Fanout<'_>) ->
 /// The same for each message that was not handed over yet; the thread's other tasks get their turns in between. The publisher
 /// may be given a `place` to wait at.
 async fn deliver_rest(node: &Node, published: &[Published], place: &mut Option<Place>) -> Vec<i64> {
-    let (mut counts, mut effort, mut is_long) = (vec![0; published.len()], Effort::default(), false);
+    let (mut counts, mut began, mut is_long) = (vec![0; published.len()], node.clock().now(), false);
     for (it, count) in published.iter().zip(&mut counts).filter(|(it, _)| !it.is_delivered) {
-        is_long |= effort.is_spent();
-        effort.rest().await;
+        if node.clock().now().since(began) >= TURN {
+            tokio::task::yield_now().await;
+            (began, is_long) = (node.clock().now(), true);
+        }
         let fanout = node.fanout().waiting_at(place);
-        let began = fanout.now;
         // Else the same first listeners would be written to in every turn.
         *count = deliver(node, &it.message, if is_long { fanout.all_in_line() } else { fanout });
-        effort.add(node.clock().now().since(began));
     }
     if is_long {
         *place = node.heralds.place();
