@@ -59,7 +59,7 @@ impl Batch {
         most: usize,
     ) -> Tick {
         let mut published = std::mem::take(&mut self.published);
-        if !published.is_empty() && published.iter().all(|it| it.is_delivered) {
+        if !published.is_empty() && published.iter().all(|it| it.stage != publish::Stage::Held) {
             let counts;
             let run = self.run_tasks(node, input, deadline, most);
             (counts, deadline) = tokio::join!(publish::spread(node, &published), run);

@@ -55,10 +55,20 @@ const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot"
 pub(super) struct Published {
     pub command: usize,
     pub message: Message,
-    /// Those who listen at this node have it.
-    pub is_delivered: bool,
+    pub stage: Stage,
     /// The reply counts those at other nodes too.
     pub is_counted: bool,
+}
+
+/// How far a message has come at this node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// It stands behind a command that is under way.
+    Held,
+    /// It waits only for another turn.
+    Due,
+    /// Those who listen here have it.
+    Delivered,
 }
 
 /// Runs a command of the family that was opened last in `batch`.
@@ -155,18 +165,23 @@ impl Batch {
         if !has_others && !is_late && !node.clients.hub.has_listeners(is_shard) {
             return self.reply(caller.version).integer(0);
         }
-        // To end the batch instead would cost a write to each listener for every few messages.
-        let ((began, _), fanout) = (self.timed, node.fanout().waiting_at(&mut self.behind_listeners));
-        let is_late = is_late || fanout.now.since(began) >= TURN;
         let (channel, payload) = (self.means.source.keep(&args[1]), self.means.source.keep(&args[2]));
         let message = Message { is_shard, channel, payload };
-        let count = if is_late { 0 } else { deliver(node, &message, fanout) };
-        if !has_others && !is_late {
+        let ((began, _), fanout) = (self.timed, node.fanout().waiting_at(&mut self.behind_listeners));
+        let (stage, count) = if is_late {
+            (Stage::Held, 0)
+        } else if fanout.now.since(began) >= TURN {
+            // To end the batch instead would cost a write to each listener for every few messages.
+            (Stage::Due, 0)
+        } else {
+            (Stage::Delivered, deliver(node, &message, fanout))
+        };
+        if !has_others && stage == Stage::Delivered {
             return self.reply(caller.version).integer(count);
         }
         self.last().combine = Combine::Sum(count);
         let (command, is_counted) = (self.commands.len() - 1, caller.port == Port::Client);
-        self.published.push(Published { command, message, is_delivered: !is_late, is_counted });
+        self.published.push(Published { command, message, stage, is_counted });
     }
 
     /// What waits for the client stands before the reply of the command opened last.
@@ -190,7 +205,8 @@ impl Batch {
         let runs_script =
             || spec.group == Group::Scripting || spec.id == CommandId::Exec && queued.has_script();
         let has_events = || self.effects.notices.wants_any() && transaction::writes(spec, queued);
-        self.has_published() && (pubsub::subscription(spec.id).is_some() || runs_script() || has_events())
+        let subscribes = || pubsub::subscription(spec.id).is_some() || spec.id == CommandId::Reset;
+        self.has_published() && (subscribes() || runs_script() || has_events())
     }
 
     /// Leaves a place for the reply of the command opened last. Its task is never sent, so its partition means nothing.
@@ -253,8 +269,8 @@ pub(super) fn deliver(node: &Node, message: &Message, mut fanout: Fanout<'_>) ->
 /// may be given a `place` to wait at.
 async fn deliver_rest(node: &Node, published: &[Published], place: &mut Option<Place>) -> Vec<i64> {
     let (mut counts, mut began, mut is_long) = (vec![0; published.len()], node.clock().now(), false);
-    for (it, count) in published.iter().zip(&mut counts).filter(|(it, _)| !it.is_delivered) {
-        if node.clock().now().since(began) >= TURN {
+    for (it, count) in published.iter().zip(&mut counts).filter(|(it, _)| it.stage != Stage::Delivered) {
+        if it.stage == Stage::Due && !is_long || node.clock().now().since(began) >= TURN {
             tokio::task::yield_now().await;
             (began, is_long) = (node.clock().now(), true);
         }
@@ -276,8 +292,8 @@ pub(super) async fn spread(node: &Node, published: &[Published]) -> Vec<i64> {
     let mut place = None;
     let mut counts = deliver_rest(node, published, &mut place).await;
     let until = node.clock().now() + PEERS_WAIT;
-    let mut first = 0;
-    while first < published.len() {
+    let (mut first, has_others) = (0, others(node, &node.view()).next().is_some());
+    while has_others && first < published.len() {
         let (body, count) = frame(&published[first..]);
         for answers in tell(node, &body, count, until).await {
             for (at, answer) in (first..).zip(answers) {
@@ -423,7 +439,7 @@ mod tests {
                     channel: Bytes::from(at.to_string()),
                     payload: vec![b'x'; size].into(),
                 },
-                is_delivered: true,
+                stage: Stage::Delivered,
                 is_counted: true,
             })
             .collect();

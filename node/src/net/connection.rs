@@ -237,10 +237,9 @@ impl Connection {
                     Box::pin(self.pass_lobby()).await;
                     due = if self.read().await? { Due::Tell } else { Due::End };
                 }
-                Due::Tell => {
-                    self.tell().await?;
-                    due = Due::Run;
-                }
+                // Behind replies that are stuck it would wait for more requests, with these not run.
+                Due::Tell if self.jam.unsent.bytes() > 0 => due = Due::Run,
+                Due::Tell => due = self.tell().await.map(|()| Due::Run)?,
                 Due::Look => due = self.look(),
                 Due::ReadOn | Due::Run if self.place.client.is_killed() => {
                     due = if self.output.is_empty() { Due::End } else { Due::Write };

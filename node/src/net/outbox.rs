@@ -24,6 +24,8 @@ const FRAME_COST: usize = 64;
 /// Messages in one allocation. The queues of thousands of clients grow with the same message, and each keeps its last row,
 /// which nobody counts.
 const ROW_FRAMES: usize = 32;
+/// To drop so many takes some tenths of a millisecond.
+const DROPPED_FRAMES_MAX: usize = 4096;
 /// Bytes that may wait for one client where the operator has set no limit.
 const BYTES_MAX: usize = 1 << 30;
 
@@ -165,8 +167,9 @@ impl Queue {
     }
 
     fn close(&mut self) {
-        let Self { earlier, .. } = std::mem::replace(self, Self { is_closed: true, ..Self::default() });
-        if !earlier.is_empty() {
+        let Self { earlier, count, .. } =
+            std::mem::replace(self, Self { is_closed: true, ..Self::default() });
+        if count > DROPPED_FRAMES_MAX {
             drop_aside(earlier);
         }
     }

@@ -80,9 +80,7 @@ impl Requests {
     ) -> Result<(), &'static str> {
         let body = self.body.clone();
         let first = aside_if(true, move || reader::parse(&body)).await.ok_or(MALFORMED)?;
-        self.run(node, batch, Some(first))?;
-        batch.deliver_told(node).await;
-        Ok(())
+        self.run(node, batch, Some(first))
     }
 
     /// Runs them, as far as they can run at once. The node that took them in has checked them against its limits.
