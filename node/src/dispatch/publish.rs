@@ -205,8 +205,10 @@ impl Batch {
         let runs_script =
             || spec.group == Group::Scripting || spec.id == CommandId::Exec && queued.has_script();
         let has_events = || self.effects.notices.wants_any() && transaction::writes(spec, queued);
-        let subscribes = || pubsub::subscription(spec.id).is_some() || spec.id == CommandId::Reset;
-        self.has_published() && (subscribes() || runs_script() || has_events())
+        let listens_anew = || {
+            pubsub::subscription(spec.id).is_some() || matches!(spec.id, CommandId::Reset | CommandId::Hello)
+        };
+        self.has_published() && (listens_anew() || runs_script() || has_events())
     }
 
     /// Leaves a place for the reply of the command opened last. Its task is never sent, so its partition means nothing.

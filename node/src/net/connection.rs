@@ -237,8 +237,8 @@ impl Connection {
                     Box::pin(self.pass_lobby()).await;
                     due = if self.read().await? { Due::Tell } else { Due::End };
                 }
-                // Behind replies that are stuck it would wait for more requests, with these not run.
-                Due::Tell if self.jam.unsent.bytes() > 0 => due = Due::Run,
+                // A long request would lose its turn for that, and behind stuck replies these would not run.
+                Due::Tell if self.is_midway() || self.jam.unsent.bytes() > 0 => due = Due::Run,
                 Due::Tell => due = self.tell().await.map(|()| Due::Run)?,
                 Due::Look => due = self.look(),
                 Due::ReadOn | Due::Run if self.place.client.is_killed() => {
