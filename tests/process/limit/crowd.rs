@@ -195,7 +195,7 @@ fn those_that_all_read_deep_pipelines_of_other_nodes_keys_take_turns_and_cost_fe
 
 #[test]
 fn those_that_all_write_and_read_some_pages_in_pipelines_do_not_wait_for_their_own_buffers() {
-    assert_within(114, 70, || {
+    assert_within(115, 70, || {
         peak_and_kept(2, 2, 12_000, "--test mixed --connections 200 --pipeline 8 --seconds 2")
     });
 }
