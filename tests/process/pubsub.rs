@@ -272,13 +272,18 @@ fn messages_of_every_node_reach_every_node_in_order() {
     assert_eq!(ask(&mut node, "PUBSUB NUMPAT"), Reply::Integer(1));
 }
 
+/// Subscribes to patterns that its node has to try on every message, and that `news` does not match.
+fn slow_down_messages(listener: &mut Connection) {
+    let patterns: String = (0..2000).map(|number| format!(" *{number}*")).collect();
+    listener.send(&request(&format!("PSUBSCRIBE{patterns}"))).expect("sent");
+    (0..2000).for_each(|_| drop(listener.reply().expect("it listens")));
+}
+
 #[test]
 fn no_message_is_left_out_where_delivering_takes_long() {
     let cluster = Cluster::start_with(2, &["--slowlog-log-slower-than", "0"]);
-    let patterns: String = (0..2000).map(|number| format!(" *{number}*")).collect();
     let mut slow = cluster.client(1);
-    slow.send(&request(&format!("PSUBSCRIBE{patterns}"))).expect("sent");
-    (0..2000).for_each(|_| drop(slow.reply().expect("it listens")));
+    slow_down_messages(&mut slow);
     let _listener = listener(cluster.nodes[1].client, "SUBSCRIBE news");
     assert!(publish(cluster.nodes[0].client, 0).iter().all(|count| *count == 1));
 }
@@ -286,10 +291,8 @@ fn no_message_is_left_out_where_delivering_takes_long() {
 #[test]
 fn others_are_served_while_a_pipeline_is_delivered_in_its_order() {
     let cluster = Cluster::start_with(2, &["--threads", "1"]);
-    let patterns: String = (0..2000).map(|number| format!(" *{number}*")).collect();
     let mut listener = listener(cluster.nodes[1].client, "SUBSCRIBE news");
-    listener.send(&request(&format!("PSUBSCRIBE{patterns}"))).expect("sent");
-    (0..2000).for_each(|_| drop(listener.reply().expect("it listens")));
+    slow_down_messages(&mut listener);
     let pipeline = Vec::from_iter((0..500).flat_map(|number| request(&format!("PUBLISH news {number}"))));
     for mut publisher in [cluster.client(0), cluster.client(1)] {
         // The first batches of a connection are short anyway.
