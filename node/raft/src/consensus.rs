@@ -20,6 +20,7 @@ use openraft::{BasicNode, LogIdOptionExt};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::last_vote;
 use super::log_store::LogReader;
 use super::message::{Reply, Request, decode, encode};
 use super::network::{SilentTerm, StandIns};
@@ -246,10 +247,10 @@ impl Consensus {
         let request: Request = decode(request)?;
         request.check()?;
         let place = self.requests.clone().try_acquire_owned().map_err(|_| "too many requests".to_owned())?;
-        let raft = self.raft.clone();
+        let (raft, log, me) = (self.raft.clone(), self.log.clone(), self.me);
         let work = self.runtime.spawn(async move {
             let _place = place;
-            match timeout(REQUEST_WAIT, answer(&raft, request)).await {
+            match timeout(REQUEST_WAIT, answer(&raft, &log, me, request)).await {
                 Ok(reply) => reply,
                 Err(_) => Err(format!("no answer within {REQUEST_WAIT:?}")),
             }
@@ -359,9 +360,10 @@ async fn elect_alone(raft: &Raft, me: NodeId, address: String) -> Result<(), Pro
     }
 }
 
-async fn answer(raft: &Raft, request: Request) -> Result<Reply, String> {
+async fn answer(raft: &Raft, log: &LogReader, me: NodeId, request: Request) -> Result<Reply, String> {
     match request {
         Request::Vote(request) => {
+            let request = last_vote::as_judged(raft, log, me.0, request).await;
             raft.vote(request).await.map(Reply::Vote).map_err(|error| error.to_string())
         }
         Request::Append(request) => {

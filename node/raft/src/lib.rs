@@ -2,8 +2,9 @@
 //!
 //! For: proposing changes, and hearing of every one that was agreed.
 //! Not here: when to propose what (`membership`, `liveness`, `rebalance`).
-//! Next: `consensus` is the facade; `start` puts the parts together; `last_agreed` only reads them; then openraft's seams:
-//! `log_store` (`journal`, `record`, `writer`, `log_file`, `vote_file`, `whole_files`, `in_turn`, `files`), `state_machine` (`snapshot`), `network` (`message`).
+//! Next: `consensus` is the facade; `start` puts the parts together; `last_agreed` only reads them;
+//! `membership` changes the voters, `last_vote` and `stand_in` help where that was cut short or they are lost;
+//! then openraft's seams: `log_store` (`journal`, `record`, `writer`, `log_file`, `vote_file`, `whole_files`, `in_turn`, `files`), `state_machine` (`snapshot`), `network` (`message`).
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ mod files;
 mod in_turn;
 mod journal;
 mod last_agreed;
+mod last_vote;
 mod log_file;
 mod log_store;
 mod matched;

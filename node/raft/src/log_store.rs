@@ -33,6 +33,11 @@ impl LogReader {
     pub fn last(&self) -> Option<LogId> {
         self.log().last()
     }
+
+    /// Does this very entry stand in the log? Then so does all that stands before it in any other.
+    pub fn contains(&self, id: LogId) -> bool {
+        self.log().range(id.index..=id.index, 0).first().is_some_and(|entry| entry.log_id == id)
+    }
 }
 
 /// The log and the vote.

@@ -18,6 +18,7 @@ use super::{Consensus, Options, ProposeError, RaftTransport, TransportError};
 mod cluster;
 mod crashes;
 mod faults;
+mod last_vote;
 mod stand_in;
 mod storage;
 
@@ -31,6 +32,8 @@ struct Net {
     cut: Mutex<HashSet<(NodeId, NodeId)>>,
     /// Nodes that are no longer where [`address_of`] says.
     moved: Mutex<HashMap<NodeId, String>>,
+    /// The entry that takes this node's vote reaches nobody else.
+    dismissed_in_secret: Mutex<Option<NodeId>>,
 }
 
 impl Net {
@@ -72,7 +75,10 @@ impl RaftTransport for Link {
             if address != moved.unwrap_or_else(|| address_of(target)) {
                 return Err(TransportError("connection refused".into()));
             }
-            if self.net.is_cut(self.from, target) {
+            let dismissed = *self.net.dismissed_in_secret.lock().unwrap();
+            let is_secret =
+                dismissed.is_some_and(|node| node != target && last_vote::dismisses(&request, node));
+            if is_secret || self.net.is_cut(self.from, target) {
                 sleep(wait).await;
                 return Err(TransportError("no answer".into()));
             }
