@@ -329,13 +329,15 @@ pub fn json(view: &View, state: &NodeState) -> String {
     });
     let leader = state.leader.map(|leader| leader.to_string()).unwrap_or_default();
     let ok = state.lease_left.is_some() && counts.lost == 0;
+    // Nothing moves to a node before it is admitted.
+    let has_newcomer = map.nodes.values().any(|node| node.is_up() && node.membership == Membership::Joining);
     Object::new()
         .text("version", env!("CARGO_PKG_VERSION"))
         .text("cluster_id", format!("{:016x}", map.cluster_id.0))
         .text("me", state.me)
         .text("state", verdict(view, state, &counts))
         .raw("ok", ok)
-        .raw("ready", ok && counts.short == 0 && counts.moving == 0 && voters_missing == 0)
+        .raw("ready", ok && counts.short == 0 && counts.moving == 0 && voters_missing == 0 && !has_newcomer)
         .raw("epoch", map.epoch)
         .raw("membership_epoch", map.membership_epoch)
         .raw("term", state.term)
@@ -410,6 +412,12 @@ mod tests {
         assert!(!is_ready(vec![first.clone()]));
         assert!(!is_ready(vec![first, all.clone()]), "the first is needed until the change is over");
         assert!(is_ready(vec![all]));
+    }
+
+    #[test]
+    fn a_cluster_is_not_ready_while_a_node_waits_to_be_admitted() {
+        let is_ready = |view| json(&view, &state()).contains("\"ready\":true");
+        assert!(is_ready(single(64)) && !is_ready(after(&single(64), &join(2)[..1])));
     }
 
     #[test]
