@@ -108,6 +108,8 @@ pub struct Node {
     pub rounds: Rounds,
     /// Those that fetch much from other nodes.
     pub hauls: Hauls,
+    /// The same of those that send much.
+    pub uploads: Hauls,
     /// The buffers that no connection needs at the moment.
     pub kits: Kits,
     /// The sockets of those that have ended.
@@ -204,6 +206,7 @@ impl Node {
             heralds: Heralds::new(workers),
             rounds: Rounds::new(workers),
             hauls: Hauls::new(workers),
+            uploads: Hauls::new(workers),
             overviews: OverviewCache::new(cluster.id()),
             topology: TopologyCache::new(cluster.id()),
             run_id: random().next_u64(),

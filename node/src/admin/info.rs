@@ -417,6 +417,7 @@ fn korum(it: &InfoSnapshot, fields: &mut Fields) {
     fields.put("commands_in_rows", totals.get(Counter::InRows));
     fields.put("commands_relayed", totals.get(Counter::Relayed));
     fields.put("hauls_delayed", totals.get(Counter::HaulsDelayed));
+    fields.put("uploads_delayed", totals.get(Counter::UploadsDelayed));
     fields.put("answers_delayed", totals.get(Counter::AnswersDelayed));
     fields.put("commands_forwarded", totals.get(Counter::Forwarded));
     fields.put("commands_redirected", totals.get(Counter::Redirected));

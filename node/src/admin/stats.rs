@@ -26,6 +26,8 @@ pub enum Counter {
     Relayed,
     /// Batches of reads that had to wait for their turn (`net::connection::haul`).
     HaulsDelayed,
+    /// Times that much was left unread until its turn (`net::connection::upload`).
+    UploadsDelayed,
     /// Long answers that were first in line, and had to wait for memory (`store::limit::answers`).
     AnswersDelayed,
     /// Connections accepted.

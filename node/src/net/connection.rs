@@ -1,13 +1,14 @@
 //! One client connection.
 //!
-//! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `talk` reads and writes; while
-//! nothing has to be waited for, `round` does both for all connections of a worker together, and `relay` answers those
-//! that only read. `between` runs what is no part of a batch, `wide` reads more for one that will wait, `jam` waits for a
-//! client that does not read, `roam` takes it to another worker.
+//! For: read, execute a batch, wait once, write; and again. `take` runs what has come, `replies` waits for it, `talk` reads
+//! and writes; while nothing has to be waited for, `round` does all that for the connections of a worker together, and `relay`
+//! answers those that only read. `between` runs what is no part of a batch, `wide` reads more for one that will wait, `jam`
+//! waits for a client that does not read, `roam` takes it to another worker.
 //! Not here: what a command does (`dispatch`), what the connection remembers (`session`).
 //!
 //! A connection that waits for its next request holds no buffers (`kit`, `roomy`), and is not read while very many others
-//! wait for other nodes or for memory (`throng`). Those that fetch much from other nodes take turns (`haul`).
+//! wait for other nodes or for memory (`throng`). Those that fetch much from other nodes take turns (`haul`), and so do
+//! those that send much (`upload`).
 
 mod between;
 pub mod haul;
@@ -16,12 +17,14 @@ pub mod kit;
 mod line;
 mod relay;
 mod relayed;
+mod replies;
 mod roam;
 mod roomy;
 pub mod round;
 mod take;
 mod talk;
 mod throng;
+mod upload;
 mod wide;
 
 use std::io;
@@ -42,13 +45,13 @@ use self::relay::Luck;
 use self::roam::Stay;
 use self::roomy::Habit;
 use self::round::Seat;
+use self::upload::Upload;
 use super::ahead::Ahead;
 use super::clients::{Flag, Place};
 use super::inflow::Inflow;
 use super::input::Input;
 use super::intake::Turn;
 use super::large::LARGE_REQUEST_BYTES;
-use super::measure::note_late;
 use super::portion::PORTION_BYTES_MIN;
 use super::session::{PortKind, Session};
 use super::socket::Socket;
@@ -65,11 +68,6 @@ pub(super) const READ_BYTES: usize = 32 << 10;
 const BATCH_COMMANDS: usize = 1024;
 /// Commands of a connection's first batch: how large its replies are is not known yet.
 const FIRST_BATCH_COMMANDS: usize = 64;
-/// Each may have so many times the commands of the one before.
-const GROWTH: usize = 4;
-/// What the short strings among its replies may take, as far as the batch before tells. They are copied, or count as if they
-/// were: all of that at once, when they are put together.
-const BATCH_COPIED_BYTES: usize = 2 << 20;
 /// How long a new client waits for a map that knows this run of the node, and how often it looks.
 const USERS_WAIT: Duration = Duration::from_millis(300);
 const USERS_LOOK: Duration = Duration::from_millis(20);
@@ -102,6 +100,8 @@ pub struct Connection {
     read_bytes: Option<usize>,
     /// Of its batch or its trip, until the replies are there.
     haul: Option<Haul>,
+    /// Of what it has read, until it reads again or has to wait for anything but its batches.
+    upload: Option<Upload>,
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,
     luck: Luck,
@@ -124,6 +124,8 @@ enum Due {
     Look,
     /// Wait until there is a place in the line of long requests (`intake`).
     Lobby,
+    /// Wait for its turn among uploads.
+    Upload,
     /// Write the messages that wait, if any, and run what has come: it may have been sent because of what they tell.
     Tell,
     /// Read what else has come, and run it all.
@@ -201,6 +203,7 @@ impl Connection {
             reply_bytes: 0,
             read_bytes: None,
             haul: None,
+            upload: None,
             heard_bytes: 0,
             luck: Luck::default(),
             jam: Jam::default(),
@@ -232,7 +235,7 @@ impl Connection {
                         None => (self, due) = seat.sit(self).await,
                     }
                 }
-                Due::Read => due = if self.read().await? { Due::Tell } else { Due::End },
+                Due::Read | Due::Upload => due = if self.read().await? { Due::Tell } else { Due::End },
                 Due::Lobby => {
                     Box::pin(self.pass_lobby()).await;
                     due = if self.read().await? { Due::Tell } else { Due::End };
@@ -295,6 +298,10 @@ impl Connection {
         if consumed > 0 {
             self.leave_buffer(consumed);
             self.end_request();
+            self.upload.iter_mut().for_each(|upload| upload.is_used = true);
+        }
+        if !matches!(after, After::Continue) {
+            self.upload = None;
         }
         let mut used = consumed;
         match after {
@@ -386,114 +393,5 @@ impl Connection {
             tokio::time::timeout(PARTING, self.socket.shutdown()).await.unwrap_or(Ok(()))?;
         }
         Ok(!is_last)
-    }
-
-    /// Moves the replies of a batch to the output buffer, if it is all of the input and nothing has to be waited for or
-    /// put together; else false, with nothing done.
-    fn answer_at_once(&mut self, taken: &Taken) -> bool {
-        let is_done = matches!(taken.after, After::Continue)
-            && taken.consumed == self.input.len()
-            && (self.batch.is_short() || self.batch.is_plain() && !self.batch.has_published())
-            && self.batch.is_settled(&self.node, taken.done_at);
-        if is_done {
-            self.batch.count_looks(&self.node);
-            self.take_plain_replies();
-            self.input.clear();
-        }
-        is_done
-    }
-
-    fn take_plain_replies(&mut self) {
-        self.session.written.add_batch(&self.node, &self.batch);
-        if !self.batch.is_short() {
-            let stats = self.node.stats.of(worker_number());
-            for (command, reply) in self.batch.plain_errors() {
-                stats.add_error_reply(reply);
-                self.batch.count_error(command, &stats.commands);
-            }
-        }
-        let earlier = self.output.len();
-        if earlier == 0 {
-            std::mem::swap(&mut self.output, self.batch.plain_mut());
-        } else {
-            self.output.append(self.batch.plain_mut());
-        }
-        self.batch.forget_replies();
-        self.pace(earlier);
-    }
-
-    /// Waits for what the batch depends on, whose requests are in `input`, and moves its replies to the output
-    /// buffer. `done_at`: a look at the clock after the last of it was executed. False if those are only the first ones,
-    /// since other nodes answer so much: they are to be written before this is called again. A single command is whole.
-    pub(super) async fn answer_batch(&mut self, input: &[u8], done_at: Tick) -> bool {
-        let mut deadline = done_at + self.node.config().limits.patience(input.len());
-        let is_settled = self.batch.is_settled(&self.node, done_at);
-        self.has_waited = !is_settled || self.batch.has_tasks() || self.batch.has_published();
-        if self.has_waited {
-            self.fit_buffers();
-            let waiting = self.node.portions.wait();
-            let for_memory = self
-                .node
-                .puts_writes_off()
-                .then(|| self.node.clients.intake.note_wait(input.len() / self.batch.len().max(1), done_at));
-            let ticket = std::mem::take(&mut self.has_rested)
-                .then(|| self.node.rounds.join_batch(&self.node, self.batch.len(), input.len()));
-            // Boxed, or the task of each connection would take 3 KB more.
-            deadline =
-                Box::pin(self.batch.finish_part(&self.node, input, deadline, self.node.portion())).await;
-            drop((waiting, for_memory));
-            ticket.iter().for_each(|ticket| self.node.rounds.leave(ticket));
-            self.note_reads();
-            if self.batch.is_unfinished() {
-                // What does not fit a portion is forwarded again for each.
-                self.commands_max = self.commands_max.min(self.batch.len()).div_ceil(2);
-                self.take_replies(input, deadline).await;
-                return false;
-            }
-            let client = &self.place.client;
-            let whose = || (client.address.to_string(), client.name());
-            note_late(&self.node, &self.batch, input, whose, |id, took| self.count_call(id, Some(took)));
-        }
-        self.batch.count_looks(&self.node);
-        if self.batch.is_plain() {
-            self.take_plain_replies();
-        } else {
-            let earlier = self.output.len();
-            self.take_replies(input, deadline).await;
-            if !self.batch.has_parts() {
-                self.pace(earlier);
-            }
-        }
-        true
-    }
-
-    async fn take_replies(&mut self, input: &[u8], deadline: Tick) {
-        let mut repeated = self.batch.repeat(&self.node, input, deadline).await;
-        self.session.written.add_batch(&self.node, &self.batch);
-        self.widen_output_for_batch();
-        let stats = self.node.stats.of(worker_number());
-        self.batch.assemble_telling(
-            &mut self.output,
-            |command| repeated.remove(&command),
-            |command, reply| {
-                stats.add_error_reply(reply);
-                self.batch.count_error(command, &stats.commands);
-            },
-        );
-        self.batch.forget_replies();
-    }
-
-    /// How many commands the next batch may have: more than the last, unless their replies were large. A single request
-    /// tells nothing of the pipeline that follows it. So many `earlier` bytes of the output buffer are none of them.
-    fn pace(&mut self, earlier: usize) {
-        let (is_single, bytes) =
-            (self.batch.len() == 1 && self.commands_max > 1, self.output.len() - earlier);
-        self.reply_bytes = bytes / self.batch.len().max(1);
-        self.commands_max = (self.commands_max * GROWTH).min(BATCH_COMMANDS);
-        if bytes >= PORTION_BYTES_MIN && !is_single {
-            let fitting = |most: usize, bytes: usize| most / (bytes / self.batch.len().max(1)).max(1);
-            let copied = fitting(BATCH_COPIED_BYTES, self.output.short_bytes());
-            self.commands_max = fitting(self.node.portion(), bytes).min(copied).clamp(1, self.commands_max);
-        }
     }
 }

@@ -29,7 +29,7 @@ use crate::net::session::PortKind;
 use crate::store::limit::of_buffers;
 
 /// Replies that are a haul, bytes: fewer take less than the kit of their connection.
-const HAUL_BYTES_MIN: usize = 16 << 10;
+pub(super) const HAUL_BYTES_MIN: usize = 16 << 10;
 /// What a haul takes beside its replies, bytes: its kit.
 const KIT_BYTES: usize = 96 << 10;
 /// Replies are there so many times: in frames, and put together.
@@ -47,7 +47,7 @@ const TASK_BYTES: usize = 192;
 /// What a key is taken to bring to a connection that has read none of another node, bytes: a `GET` is no haul, a pipeline is.
 const UNKNOWN_READ_BYTES: usize = 4 << 10;
 
-/// The hauls of each worker.
+/// The hauls of each worker; or its uploads (`upload`).
 pub struct Hauls(Box<[Arc<Dock>]>);
 
 impl Hauls {
@@ -68,15 +68,15 @@ impl Hauls {
         if self.dock().has_line() { TURN_BYTES } else { usize::MAX }
     }
 
-    /// Begins one with so many bytes of replies, where so many are `used` of a `limit`.
-    fn begin(&self, reply_bytes: usize, used: u64, limit: u64) -> Haul {
+    /// Begins one with so many bytes of replies or requests, where so many are `used` of a `limit`.
+    pub(super) fn begin(&self, bytes: usize, used: u64, limit: u64) -> Haul {
         let room = of_buffers(limit, BUFFER_TENTHS) + limit.saturating_sub(used) / FREE_PART;
-        let bytes = KIT_BYTES + COPIES * reply_bytes;
+        let bytes = KIT_BYTES + COPIES * bytes;
         let weight = bytes as u64 * (WEIGHT_MAX * self.0.len()) as u64 / room;
         self.dock().begin(bytes, (weight as usize).min(WEIGHT_MAX / HAULS_MIN))
     }
 
-    fn dock(&self) -> &Arc<Dock> {
+    pub(super) fn dock(&self) -> &Arc<Dock> {
         &self.0[worker_number()]
     }
 }
@@ -117,7 +117,7 @@ impl Connection {
         tokio::select! {
             biased;
             () = self.place.client.killed() => {}
-            () = self.node.hauls.dock().turn(bytes) => {}
+            () = self.node.hauls.dock().turn(bytes, || false) => {}
         }
         self.expect_haul(bytes);
         self.borrow_kit();

@@ -238,7 +238,8 @@ impl Connection {
         Write::named(&self.input).filter(|write| self.session.user().rules.allow_command(write.spec))
     }
 
-    async fn listen_without_reading(&mut self) -> io::Result<Heard> {
+    /// Waits until the client has sent something, which stays unread, or the connection is woken.
+    pub(super) async fn listen_without_reading(&mut self) -> io::Result<Heard> {
         if self.jam.unread.bytes() > 0 {
             return Ok(Heard::Ready);
         }

@@ -67,6 +67,7 @@ impl Connection {
         }
         // The client may never read: from here on its replies count as its own.
         self.end_haul();
+        self.upload = None;
         if self.queued_bytes() > 0 {
             self.step_aside();
         }
@@ -122,8 +123,11 @@ impl Connection {
         self.place.client.set_buffers(self.input.len(), 0);
         self.output.clear();
         self.narrow_buffers(bytes);
-        if self.input.is_empty() && self.input.capacity() > KEPT_BUFFER_BYTES {
-            self.input = Input::default();
+        if self.input.is_empty() {
+            self.upload = None;
+            if self.input.capacity() > KEPT_BUFFER_BYTES {
+                self.input = Input::default();
+            }
         }
     }
 
@@ -144,10 +148,11 @@ impl Connection {
     /// Reads what has come to a connection that is at rest; if there is nothing, `bell` is woken when there is.
     #[inline]
     pub(super) fn poll_request(&mut self, bell: &Waker) -> Poll<Due> {
-        if self.needs_lobby() {
+        let needs_lobby = self.needs_lobby();
+        if needs_lobby || self.meets_uploads() && self.has_sent_much() {
             self.return_kit();
             self.rise();
-            return Poll::Ready(Due::Lobby);
+            return Poll::Ready(if needs_lobby { Due::Lobby } else { Due::Upload });
         }
         let heard = self.poll_first_bytes(&mut Context::from_waker(bell));
         self.place.client.set_resting(heard.is_pending());
@@ -194,7 +199,8 @@ impl Connection {
         self.place.client.set_resting(false);
     }
 
-    pub(super) fn count_read(&self, bytes: usize) {
+    pub(super) fn count_read(&mut self, bytes: usize) {
+        self.note_upload();
         let stats = self.node.stats.of(worker_number());
         stats.add_own(Counter::Reads, 1);
         stats.add_own(Counter::BytesIn, bytes as u64);
@@ -210,6 +216,7 @@ impl Connection {
         {
             return Ok(false);
         }
+        let has_turn = self.upload.take().is_some_and(|upload| !upload.is_used);
         loop {
             self.tell().await?;
             if self.place.client.is_killed() {
@@ -220,6 +227,8 @@ impl Connection {
             }
             let heard = if self.turn.is_some() || self.is_in_long_request() {
                 Box::pin(self.listen_in_turn()).await?
+            } else if !has_turn && self.meets_uploads() {
+                Box::pin(self.listen_behind_uploads()).await?
             } else {
                 self.listen().await?
             };

@@ -66,14 +66,14 @@ impl Dock {
         state.under_way.is_dense() || !state.line.is_empty()
     }
 
-    /// Waits for the turn of who asks for so many bytes. Safe to cancel.
-    pub async fn turn(&self, bytes: usize) {
+    /// Waits for the turn of who asks for so many bytes; `lacks_memory` as for [`Throng::admits`]. Safe to cancel.
+    pub async fn turn(&self, bytes: usize, lacks_memory: impl Fn() -> bool) {
         let in_line = InLine { dock: self, place: lock(&self.0).place_for(bytes) };
         poll_fn(|context| {
             let mut state = lock(&self.0);
             state.line.insert(in_line.place, context.waker().clone());
             let is_first = state.line.keys().next() == Some(&in_line.place);
-            if !is_first || !state.under_way.admits(context, || false) {
+            if !is_first || !state.under_way.admits(context, &lacks_memory) {
                 return Poll::Pending;
             }
             state.last.bytes = state.last.bytes.max(in_line.place.bytes);
@@ -132,7 +132,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_asks_for_less_goes_sooner_but_nobody_is_passed_for_ever() {
         let dock = Arc::new(Dock::default());
-        let waiter = |bytes| -> Waiter<'_> { (bytes, Box::pin(dock.turn(bytes))) };
+        let waiter = |bytes| -> Waiter<'_> { (bytes, Box::pin(dock.turn(bytes, || false))) };
         let (mut line, mut order) = (vec![waiter(100), waiter(99), waiter(30)], Vec::new());
         for _ in 0..6 {
             let under_way = dock.begin(1, WEIGHT_MAX);
@@ -153,7 +153,7 @@ mod tests {
         let _never_ends = dock.begin(1, WEIGHT_MAX);
         let [first, second] = [1, 2].map(|bytes| {
             let dock = Arc::clone(&dock);
-            tokio::spawn(async move { dock.turn(bytes).await })
+            tokio::spawn(async move { dock.turn(bytes, || false).await })
         });
         tokio::time::sleep(Duration::from_millis(5)).await;
         assert!(!first.is_finished() && !second.is_finished());
