@@ -58,7 +58,8 @@ const TOO_MUCH_PUBLISHED: &str = "ERR the script publishes too much at once";
 const CALL: Duration = Duration::from_micros(1);
 const BYTE: Duration = Duration::from_nanos(2);
 
-type Buffer = SmallVec<[u8; 256]>;
+/// Bytes of a usual command or record take no allocation.
+pub(super) type Buffer = SmallVec<[u8; 256]>;
 type Ranges = SmallVec<[Range<usize>; 8]>;
 
 /// The arguments of a command, as one buffer of so many `bytes`, and where each stands in it.

@@ -3,8 +3,8 @@
 //! For: `pack`, `unpack` and `size` with its formats: `< > = !n b B h H i In l L T f d s cn x` and blanks.
 
 use mlua::{Lua, Table};
-use smallvec::SmallVec;
 
+use super::host::Buffer;
 use super::invoke::room_for;
 use super::stack::{self, Item, Stack};
 use super::{arguments, raise};
@@ -15,9 +15,6 @@ const INTEGER_BYTES_MAX: usize = 32;
 const PACKED_BYTES_MAX: usize = 64 << 20;
 /// Values of one format.
 const VALUES_MAX: i32 = 4096;
-
-/// A usual record takes no allocation.
-type Packed = SmallVec<[u8; 256]>;
 
 /// One step of a format.
 #[derive(Clone, Copy)]
@@ -60,7 +57,12 @@ impl<'f> Format<'f> {
         number.filter(|&number| number <= i32::MAX as usize).ok_or("integral size overflow".to_owned())
     }
 
-    fn next(&mut self) -> Result<Option<Step>, String> {
+    /// The next step; an error is the script's.
+    fn next(&mut self, lua: &Lua) -> mlua::Result<Option<Step>> {
+        self.step().map_err(|problem| raise::at(lua, problem))
+    }
+
+    fn step(&mut self) -> Result<Option<Step>, String> {
         loop {
             let Some((&letter, rest)) = self.text.split_first() else { return Ok(None) };
             self.text = rest;
@@ -130,8 +132,8 @@ fn pack(stack: &Stack<'_>) -> mlua::Result<()> {
     room_for(stack.lua, 0, 2 * arguments::bytes_of(stack))?;
     let format = arguments::text(stack, 1)?;
     let mut format = Format::new(&format);
-    let (mut out, mut next) = (Packed::new(), 2);
-    while let Some(step) = format.next().map_err(|problem| raise::at(stack.lua, problem))? {
+    let (mut out, mut next) = (Buffer::new(), 2);
+    while let Some(step) = format.next(stack.lua)? {
         out.resize(out.len() + format.padding(step, out.len()), 0);
         let start = out.len();
         match step {
@@ -156,8 +158,8 @@ fn pack(stack: &Stack<'_>) -> mlua::Result<()> {
             }
             Step::Bytes(length) => {
                 let text = arguments::text(stack, next)?;
-                let is_short = || raise::bad_argument(stack.lua, next, "string too short");
-                out.extend_from_slice(text.get(..length.unwrap_or(text.len())).ok_or_else(is_short)?);
+                let too_short = || raise::bad_argument(stack.lua, next, "string too short");
+                out.extend_from_slice(text.get(..length.unwrap_or(text.len())).ok_or_else(too_short)?);
             }
         }
         if !format.is_little && matches!(step, Step::Integer { .. } | Step::Float { .. }) {
@@ -176,7 +178,7 @@ fn size(stack: &Stack<'_>) -> mlua::Result<()> {
     let format = arguments::text(stack, 1)?;
     let mut format = Format::new(&format);
     let mut total = 0_usize;
-    while let Some(step) = format.next().map_err(|problem| raise::at(stack.lua, problem))? {
+    while let Some(step) = format.next(stack.lua)? {
         total = total.saturating_add(format.padding(step, total));
         total = total.saturating_add(match step {
             Step::Integer { size, .. } | Step::Float { size } => size,
@@ -191,15 +193,15 @@ fn size(stack: &Stack<'_>) -> mlua::Result<()> {
 
 fn unpack(stack: &Stack<'_>) -> mlua::Result<()> {
     let refuse = |why: &str| raise::at(stack.lua, why);
-    let is_short = || raise::bad_argument(stack.lua, 2, "data string too short");
+    let too_short = || raise::bad_argument(stack.lua, 2, "data string too short");
     let (format, text) = (arguments::text(stack, 1)?, arguments::text(stack, 2)?);
     let mut format = Format::new(&format);
     let start = arguments::integer_or(stack, 3, 1)?.checked_sub(1).and_then(|at| usize::try_from(at).ok());
     let mut at = start.ok_or_else(|| raise::bad_argument(stack.lua, 3, "offset must be 1 or greater"))?;
     let mut count = 0;
-    while let Some(step) = format.next().map_err(|problem| refuse(&problem))? {
+    while let Some(step) = format.next(stack.lua)? {
         at = at.saturating_add(format.padding(step, at));
-        let rest = text.get(at..).ok_or_else(is_short)?;
+        let rest = text.get(at..).ok_or_else(too_short)?;
         let length = match step {
             Step::Integer { size, .. } | Step::Float { size } | Step::Bytes(Some(size)) => size,
             Step::Padding => 1,
@@ -210,7 +212,7 @@ fn unpack(stack: &Stack<'_>) -> mlua::Result<()> {
                 length.ok_or_else(|| refuse("format 'c0' needs a previous size"))?
             }
         };
-        let bytes = rest.get(..length).ok_or_else(is_short)?;
+        let bytes = rest.get(..length).ok_or_else(too_short)?;
         at += length + usize::from(matches!(step, Step::Text));
         stack.push(match step {
             Step::Padding => continue,

@@ -1,4 +1,5 @@
 """Deep pipelines of GETs at a full cache, next to theirs: what their replies take, and whether keys go for that.
+With `--test set` they are SETs, and it is their requests.
 
 Servers are filled anew for each run. Theirs pass maxmemory by what their allocator loses, so resident memory is also
 shown for the moment before. With `--nodes 3` Korum keeps two copies and one node is asked; theirs stays one server.
@@ -19,6 +20,7 @@ LIGHT_RATE = 200  # requests per second of the other client
 def add_arguments(parser):
     parser.add_argument("--limit", type=int, default=96, help="maxmemory of a node, MiB")
     parser.add_argument("--sizes", type=int, nargs="+", default=[1000, 4000, 8000], help="bytes of values")
+    parser.add_argument("--test", choices=("get", "set"), default="get")
     parser.add_argument("--connections", type=int, default=50)
     parser.add_argument("--depth", type=int, default=100, help="requests under way on each")
     parser.add_argument("--nodes", type=int, default=1, help="of Korum")
@@ -39,9 +41,9 @@ def run(bench, options):
             runs.setdefault(server.name, []).append(measure(bench, server, size, options))
             bench.end_last()
         rows += [[f"{size} B, {name}", *medians(told)] for name, told in runs.items()]
-    report.table(f"{options.connections} connections with {options.depth} GETs each, under a limit of {options.limit} MiB; "
-                 f"medians of {options.rounds}",
-                 ["", "resident % before", "at most", "keys kept %", "cpu µs for a hit", "p50 of a single GET, ms"], rows)
+    report.table(f"{options.connections} connections with {options.depth} {options.test.upper()}s each, "
+                 f"under a limit of {options.limit} MiB; medians of {options.rounds}",
+                 ["", "resident % before", "at most", "keys kept %", "cpu µs for a hit or write", "p50 of a single GET, ms"], rows)
 
 
 def measure(bench, server, size, options):
@@ -53,11 +55,12 @@ def measure(bench, server, size, options):
     forget_peak(pid)
     before, held, began = peak_bytes(pid), server.call("DBSIZE"), server.cpu_seconds()
     light = bench.load(nodes=server.ports[:1], test="get", keys=keys, rate=LIGHT_RATE, connections=2, until_closed=True)
-    load.run(nodes=server.ports[:1], test="get", keys=keys, connections=options.connections, pipeline=options.depth,
-             seconds=options.seconds)
+    told = load.run(nodes=server.ports[:1], test=options.test, keys=keys, size=size, connections=options.connections,
+                    pipeline=options.depth, seconds=options.seconds)
     cpu = server.cpu_seconds() - began
     beside = light.outcome()["p50_us"] / 1000
-    return 100 * before / limit, 100 * peak_bytes(pid) / limit, 100 * server.call("DBSIZE") / held, 1e6 * cpu / hits(server), beside
+    done = hits(server) if options.test == "get" else told["requests"]
+    return 100 * before / limit, 100 * peak_bytes(pid) / limit, 100 * server.call("DBSIZE") / held, 1e6 * cpu / done, beside
 
 
 def hits(server):

@@ -195,9 +195,17 @@ fn those_that_all_read_deep_pipelines_of_other_nodes_keys_take_turns_and_cost_fe
 
 #[test]
 fn those_that_all_write_and_read_some_pages_in_pipelines_do_not_wait_for_their_own_buffers() {
-    assert_within(115, 70, || {
+    assert_within(112, 80, || {
         peak_and_kept(2, 2, 12_000, "--test mixed --connections 200 --pipeline 8 --seconds 2")
     });
+}
+
+#[test]
+fn those_that_all_write_pipelines_to_a_cluster_take_turns_unread() {
+    for (bytes, depth) in [(200, 300), (30_000, 8)] {
+        let clients = format!("--test set --connections 200 --pipeline {depth} --seconds 2");
+        assert_within(110, 75, || peak_and_kept(2, 2, bytes, &clients));
+    }
 }
 
 /// The value of a key; by its number of 60 bytes, for which deep pipelines stand in line, to 30 KB.
@@ -243,6 +251,42 @@ fn those_that_take_turns_each_get_their_own_replies_in_order_also_while_a_node_i
         }
     }
     assert!(cluster.client(0).figure("hauls_delayed") > 0);
+}
+
+#[test]
+fn those_that_write_in_turns_keep_their_order() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(3, &["--maxmemory", "48mb", "--threads", "1"]);
+    let mut clients = owners(&cluster, 200);
+    wait::so("some have stood in line", || {
+        for (client, key) in &mut clients {
+            let swap = |step| request(&format!("SET {key} {} GET", value_of(*key + step)));
+            client.send(&[1, 2, 3, 0].map(swap).concat()).expect("a pipeline");
+        }
+        for (client, key) in &mut clients {
+            assert!((0..4).all(|step| client.reply().expect("SET").text() == value_of(*key + step)), "{key}");
+        }
+        cluster.client(0).figure("uploads_delayed") > 0
+    });
+}
+
+#[test]
+fn those_that_stop_in_the_middle_of_a_write_or_wait_behind_it_keep_no_turn() {
+    let _alone = alone();
+    let cluster = Cluster::start_with(2, &["--maxmemory", "48mb", "--threads", "1"]);
+    let write = request(&format!("SET k {}", "v".repeat(20_000)));
+    let stalls = [write[..19_000].to_vec(), [write.clone(), request("BLPOP none 0")].concat()];
+    let mut others: Vec<_> = (0..200).map(|_| cluster.client(0)).collect();
+    others.iter_mut().zip(stalls.iter().cycle()).for_each(|(other, sent)| other.send(sent).expect("sent"));
+    let mut writer = cluster.client(0);
+    wait::so("all are read", || {
+        let list = writer.call("CLIENT LIST").expect("a list").text();
+        list.matches(" qbuf=19000 ").count() == 100 && writer.figure("blocked_clients") == 100
+    });
+    let delayed = writer.figure("uploads_delayed");
+    writer.send(&write).expect("sent");
+    assert!(writer.reply().expect("SET").is_ok());
+    assert_eq!(writer.figure("uploads_delayed"), delayed);
 }
 
 #[test]

@@ -8,11 +8,14 @@
 
 use std::io;
 
-use super::haul::{HAUL_BYTES_MIN, Haul};
+use super::haul::Haul;
 use super::talk::Heard;
 use super::{Connection, READ_BYTES};
 use crate::admin::stats::Counter;
 use crate::executor::worker_number;
+
+/// Requests that are an upload, bytes: hundreds of connections that each hold more take a tenth of a small node.
+const UPLOAD_BYTES_MIN: usize = 8 << 10;
 
 /// Requests that are read and not answered.
 pub(super) struct Upload {
@@ -31,7 +34,7 @@ impl Connection {
     /// Would it be an upload with what its socket has?
     #[cold]
     pub(super) fn has_sent_much(&self) -> bool {
-        self.input.len() + self.socket.peek(&mut [0; HAUL_BYTES_MIN]).len() >= HAUL_BYTES_MIN
+        self.input.len() + self.socket.peek(&mut [0; UPLOAD_BYTES_MIN]).len() >= UPLOAD_BYTES_MIN
     }
 
     /// As [`Self::listen`], behind those in line if it has sent much. Messages for it end that wait.
@@ -59,7 +62,7 @@ impl Connection {
     /// To be done when more was read. A node that is alone answers at once, and a long request has a turn of its own.
     #[inline]
     pub(super) fn note_upload(&mut self) {
-        if self.input.len() >= HAUL_BYTES_MIN
+        if self.input.len() >= UPLOAD_BYTES_MIN
             && self.node.live.maxmemory() > 0
             && !self.is_midway()
             && self.node.view_guard().map.nodes.len() > 1
