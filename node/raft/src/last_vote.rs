@@ -31,8 +31,8 @@ pub(super) async fn as_judged(
     });
     if let (Ok(Some(joint)), Some(last)) = (joint.await, request.last_log_id)
         && last.index >= joint.index
-        // A later term proves nothing: its leader may have been elected before the joint entry was agreed.
-        && log.contains(last)
+        // These leaders had it. One of a later term need not: it may have been elected before that was agreed.
+        && (last.leader_id == joint.leader_id || log.has_entry_of(last.leader_id, joint.index))
     {
         request.last_log_id = log.last();
     }

@@ -34,9 +34,9 @@ impl LogReader {
         self.log().last()
     }
 
-    /// Does this very entry stand in the log? Then so does all that stands before it in any other.
-    pub fn contains(&self, id: LogId) -> bool {
-        self.log().range(id.index..=id.index, 0).first().is_some_and(|entry| entry.log_id == id)
+    /// Has this leader written one of the entries from this index on?
+    pub fn has_entry_of(&self, leader: openraft::LeaderId<u64>, from: u64) -> bool {
+        self.log().range(from.., usize::MAX).iter().any(|entry| entry.log_id.leader_id == leader)
     }
 }
 

@@ -100,7 +100,7 @@ pub struct Connection {
     read_bytes: Option<usize>,
     /// Of its batch or its trip, until the replies are there.
     haul: Option<Haul>,
-    /// Of what it has read, until it reads again or has to wait for anything but its batches.
+    /// Of what it has read, until it reads again or waits for anything but its batches and their turns among hauls.
     upload: Option<Upload>,
     /// Bytes of a request that had come when its client was last taken to be alive for it.
     heard_bytes: usize,

@@ -276,17 +276,16 @@ fn those_that_stop_in_the_middle_of_a_write_or_wait_behind_it_keep_no_turn() {
     let cluster = Cluster::start_with(2, &["--maxmemory", "48mb", "--threads", "1"]);
     let write = request(&format!("SET k {}", "v".repeat(20_000)));
     let stalls = [write[..19_000].to_vec(), [write.clone(), request("BLPOP none 0")].concat()];
-    let mut others: Vec<_> = (0..200).map(|_| cluster.client(0)).collect();
-    others.iter_mut().zip(stalls.iter().cycle()).for_each(|(other, sent)| other.send(sent).expect("sent"));
-    let mut writer = cluster.client(0);
-    wait::so("all are read", || {
-        let list = writer.call("CLIENT LIST").expect("a list").text();
-        list.matches(" qbuf=19000 ").count() == 100 && writer.figure("blocked_clients") == 100
-    });
-    let delayed = writer.figure("uploads_delayed");
-    writer.send(&write).expect("sent");
-    assert!(writer.reply().expect("SET").is_ok());
-    assert_eq!(writer.figure("uploads_delayed"), delayed);
+    let (mut others, mut last) = (Vec::new(), cluster.client(0));
+    // Of each kind more than there is room for, one behind the other.
+    for sent in stalls.iter().cycle().take(200) {
+        let mut other = cluster.client(0);
+        other.send(sent).expect("sent");
+        others.push(other);
+        assert!(last.call("SET k short").expect("SET").is_ok());
+    }
+    wait::so("their writes are done", || last.figure("blocked_clients") == 100);
+    assert_eq!(last.figure("uploads_delayed"), 0);
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! A change of voters is cut short when its last entry has reached only the node that loses its vote by it.
 
-use openraft::raft::VoteRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::{EntryPayload, LeaderId};
 
 use super::super::message::{Reply, Request, decode, encode};
-use super::super::types::{LogId, Vote};
+use super::super::types::{Entry, LogId, Vote};
 use super::cluster::{ids, three};
 use super::*;
 
@@ -26,7 +26,7 @@ async fn cut_short(net: &Net, leader: &Consensus, dismissed: &Consensus) {
         metrics.wait_for(|metrics| metrics.membership_config.voter_ids().map(NodeId).eq(goal.clone()));
     tokio::select! {
         result = leader.set_voters(goal.clone()) => panic!("it has ended, with {result:?}"),
-        heard = has_heard => drop(heard.expect("Raft runs")),
+        heard = timeout(SOON, has_heard) => drop(heard.expect("it hears of it").expect("Raft runs")),
     }
     leader.shutdown().await;
     *net.dismissed_in_secret.lock().unwrap() = None;
@@ -37,6 +37,21 @@ async fn two_voters(net: &Arc<Net>, home: &Path) -> [Arc<Consensus>; 3] {
     let nodes = three(net, home).await;
     nodes[0].set_voters(ids([2, 3])).await.expect("are voters");
     nodes
+}
+
+/// Does `voter` vote for a candidate of a later term whose log ends so?
+async fn votes_for(voter: &Consensus, last: LogId) -> bool {
+    let request = VoteRequest::new(Vote::new(voter.term() + 10, 2), Some(last));
+    let reply = decode(&voter.handle(encode(&Request::Vote(request))).await);
+    matches!(reply, Ok(Reply::Vote(reply)) if reply.vote_granted)
+}
+
+async fn until_it_votes_for(voter: &Consensus, last: LogId) {
+    let deadline = Instant::now() + SOON;
+    while !votes_for(voter, last).await {
+        assert!(Instant::now() < deadline, "the old leader's lease has long run out");
+        sleep(Duration::from_millis(20)).await;
+    }
 }
 
 #[tokio::test]
@@ -67,12 +82,9 @@ async fn a_leader_that_ended_while_it_handed_the_only_vote_over_gives_it_when_it
     let [one, two, _three] = three(&net, home.path()).await;
     one.set_voters(ids([1, 2])).await.expect("are voters");
     cut_short(&net, &one, &one).await;
-    let term = two.term();
-    two.metrics
-        .clone()
-        .wait_for(|metrics| metrics.current_term > term)
-        .await
-        .expect("it stands for election");
+    let (term, mut metrics) = (two.term(), two.metrics.clone());
+    let stands = timeout(SOON, metrics.wait_for(|metrics| metrics.current_term > term)).await;
+    drop(stands.expect("it stands for election").expect("Raft runs"));
     let _one = start(&net, home.path(), 1).await;
     propose_somewhere(&[&two], setting("after", "1"), SOON).await;
 }
@@ -84,17 +96,27 @@ async fn the_last_vote_is_only_for_who_has_the_beginning_of_the_change() {
     cut_short(&net, &one, &three).await;
     two.shutdown().await;
     let joint = two.log.last().expect("it has a log");
-    let votes_for = async |last: LogId| {
-        let request = VoteRequest::new(Vote::new(three.term() + 10, 2), Some(last));
-        let reply = decode(&three.handle(encode(&Request::Vote(request))).await);
-        matches!(reply, Ok(Reply::Vote(reply)) if reply.vote_granted)
-    };
-    let deadline = Instant::now() + SOON;
-    while !votes_for(joint).await {
-        assert!(Instant::now() < deadline, "the old leader's lease has long run out");
-        sleep(Duration::from_millis(20)).await;
-    }
-    assert!(!votes_for(LogId::new(joint.leader_id, joint.index - 1)).await, "its log ends before");
-    assert!(!votes_for(LogId::new(LeaderId::new(0, 2), joint.index)).await, "it has another entry there");
-    assert!(votes_for(joint).await);
+    until_it_votes_for(&three, joint).await;
+    assert!(!votes_for(&three, LogId::new(joint.leader_id, joint.index - 1)).await, "its log ends before");
+    assert!(
+        !votes_for(&three, LogId::new(LeaderId::new(0, 2), joint.index)).await,
+        "it has another entry there"
+    );
+    assert!(votes_for(&three, joint).await);
+}
+
+#[tokio::test]
+async fn the_last_vote_is_also_for_who_has_more_of_the_leader_that_began_the_change() {
+    let (home, net) = (TempDir::new().unwrap(), Arc::default());
+    let [one, two, three] = two_voters(&net, home.path()).await;
+    cut_short(&net, &one, &three).await;
+    two.shutdown().await;
+    let (joint, last) = (two.log.last().expect("it has a log"), three.log.last().expect("it has a log"));
+    let later = Vote::new_committed(three.term() + 1, 2);
+    let blank = Entry { log_id: LogId::new(later.leader_id, last.index + 1), payload: EntryPayload::Blank };
+    let entries = vec![blank];
+    let append = AppendEntriesRequest { vote: later, prev_log_id: Some(last), entries, leader_commit: None };
+    three.handle(encode(&Request::Append(append))).await;
+    assert!(three.log.last() > Some(last));
+    until_it_votes_for(&three, LogId::new(joint.leader_id, last.index + 1)).await;
 }

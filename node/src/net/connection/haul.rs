@@ -29,7 +29,7 @@ use crate::net::session::PortKind;
 use crate::store::limit::of_buffers;
 
 /// Replies that are a haul, bytes: fewer take less than the kit of their connection.
-pub(super) const HAUL_BYTES_MIN: usize = 16 << 10;
+const HAUL_BYTES_MIN: usize = 16 << 10;
 /// What a haul takes beside its replies, bytes: its kit.
 const KIT_BYTES: usize = 96 << 10;
 /// Replies are there so many times: in frames, and put together.

@@ -40,9 +40,12 @@ impl Connection {
     /// As [`Self::listen`], behind those in line if it has sent much. Messages for it end that wait.
     pub(super) async fn listen_behind_uploads(&mut self) -> io::Result<Heard> {
         self.travel_light();
-        let heard = self.listen_without_reading().await?;
-        if !matches!(heard, Heard::Ready) {
-            return Ok(heard);
+        // Not while its socket has something: TLS would take that.
+        if self.socket.peek(&mut [0]).is_empty() {
+            let heard = self.listen_without_reading().await?;
+            if !matches!(heard, Heard::Ready) {
+                return Ok(heard);
+            }
         }
         if self.has_sent_much() {
             self.node.stats.of(worker_number()).add_own(Counter::UploadsDelayed, 1);
@@ -54,7 +57,6 @@ impl Connection {
             }
             // That wait was no silence of the client's.
             self.place.client.heard(self.node.clock().now());
-            self.begin_upload();
         }
         self.listen().await
     }
@@ -62,18 +64,13 @@ impl Connection {
     /// To be done when more was read. A node that is alone answers at once, and a long request has a turn of its own.
     #[inline]
     pub(super) fn note_upload(&mut self) {
-        if self.input.len() >= UPLOAD_BYTES_MIN
-            && self.node.live.maxmemory() > 0
-            && !self.is_midway()
-            && self.node.view_guard().map.nodes.len() > 1
-        {
-            self.begin_upload();
+        if self.input.len() < UPLOAD_BYTES_MIN {
+            return;
         }
-    }
-
-    fn begin_upload(&mut self) {
-        let node = &self.node;
-        let under_way = node.uploads.begin(self.input.len(), node.used_memory(), node.live.maxmemory());
-        self.upload = Some(Upload { _under_way: under_way, is_used: false });
+        let (node, limit) = (&self.node, self.node.live.maxmemory());
+        if limit > 0 && !self.is_midway() && node.view_guard().map.nodes.len() > 1 {
+            let under_way = node.uploads.begin(self.input.len(), node.used_memory(), limit);
+            self.upload = Some(Upload { _under_way: under_way, is_used: false });
+        }
     }
 }

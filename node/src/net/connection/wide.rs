@@ -38,7 +38,7 @@ impl Connection {
                 || self.turn.is_some()
                 || self.skipped.is_some()
         };
-        if !self.may_read_on() || is_midway() || self.parser.extent().0 > WIDE_BYTES {
+        if !self.may_read_on() || is_midway() || self.parser.extent().0 > WIDE_BYTES || self.meets_uploads() {
             return;
         }
         let share = WORKER_BYTES / (1 + self.node.portions.waiting());
