@@ -154,7 +154,7 @@ fn lead(shared: &Arc<Shared>) {
             map: &view.map,
             holds: &|node| view.holds(node),
             holds_alone: &|node| has_only_copies(&view, node),
-            heard: &|node, incarnation| leading.watch.has_heard(node, incarnation, view.map.membership_epoch),
+            heard: &|node, incarnation, epoch| leading.watch.has_heard(node, incarnation, epoch),
             spoken: &|node, incarnation| match node {
                 _ if node == shared.me() => Some(*shared.local.versions().end()),
                 _ => leading.watch.version_of(node, incarnation),

@@ -5,13 +5,15 @@
 //! Rules: 1, 3 or 5 voters; present ones stay; a voter that leaves or was down for a while is replaced, one at a time,
 //! and only by a node that is up; the number of voters shrinks only when voters have left the cluster: one that leaves
 //! and still holds data votes on until it has handed them over, or its last days would hang on a single voter.
+//! No step leads to voters whose majority depends on a node that this leader has yet to hear.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use korum_protocol::id::{Incarnation, NodeId};
+use korum_protocol::id::{Epoch, Incarnation, NodeId};
 use korum_protocol::map::{ClusterMap, Liveness, Membership};
 
+use super::handed_over::run_of;
 use korum_raft::Voters;
 
 /// One step; the next is computed from what it led to.
@@ -58,8 +60,8 @@ pub struct Situation<'a> {
     pub holds: &'a dyn Fn(NodeId) -> bool,
     /// Whether it holds one that no other living node does.
     pub holds_alone: &'a dyn Fn(NodeId) -> bool,
-    /// Whether a heartbeat of this run arrived at this leader.
-    pub heard: &'a dyn Fn(NodeId, Incarnation) -> bool,
+    /// Whether a heartbeat of this run arrived at this leader, from a map of this epoch or a later one.
+    pub heard: &'a dyn Fn(NodeId, Incarnation, Epoch) -> bool,
     /// The version of the peer protocol that this run speaks, if that is known.
     pub spoken: &'a dyn Fn(NodeId, Incarnation) -> Option<u8>,
     /// How long a node has been down.
@@ -88,7 +90,7 @@ pub fn next_step(situation: &Situation<'_>) -> Option<Step> {
     if let Some((&node, record)) = map.nodes.iter().find(|(node, record)| {
         record.membership == Membership::Joining
             && record.is_up()
-            && (situation.heard)(**node, record.incarnation)
+            && (situation.heard)(**node, record.incarnation, map.membership_epoch)
     }) {
         return Some(Step::Admit { node, incarnation: record.incarnation });
     }
@@ -97,7 +99,8 @@ pub fn next_step(situation: &Situation<'_>) -> Option<Step> {
     }
     let voters = choose_voters(situation);
     if voters != raft.voters {
-        return Some(Step::SetVoters(one_less(situation, voters)));
+        let next = one_less(situation, voters);
+        return (!hangs_on_unheard(situation, &next)).then_some(Step::SetVoters(next));
     }
     let leaving = map.nodes.iter().find(|(node, record)| {
         let has_given_up = record.membership == Membership::Joining
@@ -134,6 +137,17 @@ fn one_less(situation: &Situation<'_>, goal: BTreeSet<NodeId>) -> BTreeSet<NodeI
     next
 }
 
+/// Would these voters need one for a majority that is up only by the map? It may have ended with the last leader, and a change
+/// to them could neither be agreed nor taken back. Soon it is heard, or marked down.
+fn hangs_on_unheard(situation: &Situation<'_>, voters: &BTreeSet<NodeId>) -> bool {
+    let Situation { me, map, .. } = situation;
+    let is_heard =
+        |node: &&NodeId| *node == me || (situation.heard)(**node, run_of(map, **node).1, Epoch::default());
+    let up = || voters.iter().filter(|node| *node == me || map.is_up(**node));
+    let heard = up().filter(is_heard).count();
+    heard < up().count() && 2 * heard <= voters.len()
+}
+
 /// How many of so many members vote.
 #[must_use]
 pub fn voters_for(members: usize) -> usize {
@@ -165,7 +179,7 @@ fn choose_voters(situation: &Situation<'_>) -> BTreeSet<NodeId> {
             belongs(node)
                 && map.is_up(**node)
                 && !chosen.contains(node)
-                && (situation.heard)(**node, record.incarnation)
+                && (situation.heard)(**node, record.incarnation, map.membership_epoch)
         })
         .map(|(node, _)| *node)
         .collect();

@@ -22,6 +22,17 @@ fn step_after(
     voters: &[u64],
     holds: &dyn Fn(NodeId) -> bool,
 ) -> Option<Step> {
+    step_without(&[], down_for, map, voters, holds)
+}
+
+/// The same, where the leader has not heard some.
+fn step_without(
+    unheard: &[u64],
+    down_for: Duration,
+    map: &ClusterMap,
+    voters: &[u64],
+    holds: &dyn Fn(NodeId) -> bool,
+) -> Option<Step> {
     let voters = set(voters.iter().copied());
     let learners = map.nodes.keys().copied().filter(|node| !voters.contains(node)).collect();
     next_step(&Situation {
@@ -30,7 +41,7 @@ fn step_after(
         map,
         holds,
         holds_alone: holds,
-        heard: &|_, _| true,
+        heard: &|node, _, _| !unheard.contains(&node.0),
         down_for: &|_| down_for,
         raft: &Voters { voters, learners },
         joining: &BTreeSet::new(),
@@ -122,6 +133,19 @@ fn a_leader_that_leaves_gives_its_vote_up_before_any_that_stays() {
     assert_eq!(step(&map, &[2, 3], &is_empty), Some(Step::SetVoters(set([2]))));
     record_of(&mut map, 3).liveness = Liveness::Down { excluded: false };
     assert_eq!(step(&map, &[1, 2, 3], &is_empty), Some(Step::SetVoters(set([1, 2]))), "3 cannot vote");
+}
+
+/// Otherwise a leader that is drained leaves its place to two, of which one has ended with the leader before.
+#[test]
+fn no_step_leads_to_voters_whose_majority_the_leader_has_not_heard() {
+    let mut map = map_of(3);
+    record_of(&mut map, 1).membership = Membership::Leaving;
+    let is_empty = |node| node != NodeId(1);
+    assert_eq!(step_without(&[3], LONG, &map, &[1, 2, 3], &is_empty), None);
+    record_of(&mut map, 3).liveness = Liveness::Down { excluded: false };
+    assert_eq!(step_without(&[3], LONG, &map, &[1, 2, 3], &is_empty), Some(Step::SetVoters(set([1, 2]))));
+    let of_five = step_without(&[2], LONG, &map_of(5), &[1, 2, 3], &|_| true);
+    assert_eq!(of_five, Some(Step::SetVoters(set(1..=5))), "a minority is not waited for");
 }
 
 #[test]
