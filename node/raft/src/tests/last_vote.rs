@@ -39,6 +39,15 @@ async fn two_voters(net: &Arc<Net>, home: &Path) -> [Arc<Consensus>; 3] {
     nodes
 }
 
+/// The node that was losing its vote, when all others have stopped; and the joint entry of that change.
+async fn dismissed_and_alone(home: &Path) -> (Arc<Consensus>, LogId) {
+    let net = Arc::default();
+    let [one, two, three] = two_voters(&net, home).await;
+    cut_short(&net, &one, &three).await;
+    two.shutdown().await;
+    (three, two.log.last().expect("it has a log"))
+}
+
 /// Does `voter` vote for a candidate of a later term whose log ends so?
 async fn votes_for(voter: &Consensus, last: LogId) -> bool {
     let request = VoteRequest::new(Vote::new(voter.term() + 10, 2), Some(last));
@@ -91,11 +100,8 @@ async fn a_leader_that_ended_while_it_handed_the_only_vote_over_gives_it_when_it
 
 #[tokio::test]
 async fn the_last_vote_is_only_for_who_has_the_beginning_of_the_change() {
-    let (home, net) = (TempDir::new().unwrap(), Arc::default());
-    let [one, two, three] = two_voters(&net, home.path()).await;
-    cut_short(&net, &one, &three).await;
-    two.shutdown().await;
-    let joint = two.log.last().expect("it has a log");
+    let home = TempDir::new().unwrap();
+    let (three, joint) = dismissed_and_alone(home.path()).await;
     until_it_votes_for(&three, joint).await;
     assert!(!votes_for(&three, LogId::new(joint.leader_id, joint.index - 1)).await, "its log ends before");
     assert!(
@@ -107,11 +113,9 @@ async fn the_last_vote_is_only_for_who_has_the_beginning_of_the_change() {
 
 #[tokio::test]
 async fn the_last_vote_is_also_for_who_has_more_of_the_leader_that_began_the_change() {
-    let (home, net) = (TempDir::new().unwrap(), Arc::default());
-    let [one, two, three] = two_voters(&net, home.path()).await;
-    cut_short(&net, &one, &three).await;
-    two.shutdown().await;
-    let (joint, last) = (two.log.last().expect("it has a log"), three.log.last().expect("it has a log"));
+    let home = TempDir::new().unwrap();
+    let (three, joint) = dismissed_and_alone(home.path()).await;
+    let last = three.log.last().expect("it has a log");
     let later = Vote::new_committed(three.term() + 1, 2);
     let blank = Entry { log_id: LogId::new(later.leader_id, last.index + 1), payload: EntryPayload::Blank };
     let entries = vec![blank];
